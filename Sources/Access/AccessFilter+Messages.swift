@@ -1,4 +1,4 @@
-// Filters for access rules as requests have them. The number 1 stands for all.
+// Converts ACL filters to and from their wire form, in which code 1 means ANY.
 
 import Basics
 package import WireProtocol
@@ -26,7 +26,8 @@ extension AccessFilter {
         func isKnown<Value: RawRepresentable<Int8>>(_ number: Int8, _ type: Value.Type) -> Bool {
             number == 1 || type.init(rawValue: number) != nil
         }
-        guard isKnown(type, ResourceType.self), isKnown(operation, AccessOperation.self), isKnown(permission, Permission.self),
+        guard isKnown(type, ResourceType.self), isKnown(operation, AccessOperation.self),
+            isKnown(permission, Permission.self),
             let names = Pattern(number: pattern)
         else { return nil }
         self.init(

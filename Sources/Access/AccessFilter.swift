@@ -1,4 +1,4 @@
-// Which access rules a request or a person means.
+// A filter that selects ACLs to describe or delete.
 
 package import Basics
 
@@ -11,7 +11,7 @@ package struct AccessFilter: Sendable {
         case exactly(PatternType)
     }
 
-    /// Nil stands for all, here and below.
+    /// Nil matches any value, here and in the fields below.
     package var type: ResourceType?
     package var name: String?
     package var pattern: Pattern
@@ -21,7 +21,8 @@ package struct AccessFilter: Sendable {
     package var permission: Permission?
 
     package init(
-        type: ResourceType? = nil, name: String? = nil, pattern: Pattern = .any, principal: Principal? = nil, host: String? = nil,
+        type: ResourceType? = nil, name: String? = nil, pattern: Pattern = .any, principal: Principal? = nil,
+        host: String? = nil,
         operation: AccessOperation? = nil, permission: Permission? = nil
     ) {
         self.type = type
@@ -49,7 +50,7 @@ package struct AccessFilter: Sendable {
 }
 
 extension AccessRules {
-    /// The rules that `filter` means, in the order of their resources.
+    /// The ACLs that match `filter`, sorted by resource.
     package func matching(_ filter: AccessFilter) -> [(id: Uuid, rule: AccessRule)] {
         byId.filter { filter.matches($0.value) }.map { (id: $0.key, rule: $0.value) }.sorted {
             ($0.rule.type.rawValue, $0.rule.name, $0.rule.pattern.rawValue, $0.id)

@@ -1,4 +1,4 @@
-// How people write the parts of access rules: as Kafka's tools do, in any letter case, with or without separators.
+// Parses and formats ACL names as Kafka's tools do. Parsing ignores case and separators.
 
 package protocol AccessName: CaseIterable, Sendable {
     /// The name in capital letters, with underscores.
@@ -38,11 +38,12 @@ extension Permission: AccessName {
 extension AccessRule: CustomStringConvertible {
     package var description: String {
         let names = pattern == .prefixed ? "\(name)*" : name
-        return "\(permission.name) \(principal) \(operation.name) on \(type.name) \(names)" + (host == "*" ? "" : " from \(host)")
+        return "\(permission.name) \(principal) \(operation.name) on \(type.name) \(names)"
+            + (host == "*" ? "" : " from \(host)")
     }
 }
 
-extension Verdict {
+extension AclDecision {
     /// Why a request was allowed or not.
     package var reason: String {
         switch self {

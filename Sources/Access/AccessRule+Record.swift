@@ -6,12 +6,15 @@ package import WireProtocol
 extension AccessRule {
     /// Nil for a rule of an unknown kind.
     package init?(_ record: AccessControlEntryRecord) {
-        guard let type = ResourceType(rawValue: record.resourceType), let pattern = PatternType(rawValue: record.patternType),
+        guard let type = ResourceType(rawValue: record.resourceType),
+            let pattern = PatternType(rawValue: record.patternType),
             let operation = AccessOperation(rawValue: record.operation),
             let permission = Permission(rawValue: record.permissionType),
             let principal = Principal(record.principal)
         else { return nil }
-        self.init(permission, principal, operation, type, record.resourceName, pattern, host: record.host)
+        self.init(
+            permission, principal: principal, operation: operation, type: type, name: record.resourceName,
+            pattern: pattern, host: record.host)
     }
 
     package func record(_ id: Uuid) -> AccessControlEntryRecord {

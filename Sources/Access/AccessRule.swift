@@ -1,4 +1,5 @@
-// An access rule (ACL): who may, or may not, do what to which resources. The numbers are those of the protocol.
+// An ACL entry, which allows or denies a principal an operation on matching resources. Raw values are Kafka protocol
+// codes.
 
 package import Basics
 
@@ -7,7 +8,7 @@ package enum AccessOperation: Int8, CaseIterable, Sendable {
     case read, write, create, delete, alter, describe, clusterAction, describeConfigs, alterConfigs, idempotentWrite
     case createTokens, describeTokens, twoPhaseCommit
 
-    /// The operations whose permission is one for `describe`, too.
+    /// The operations that imply `describe` when allowed.
     static let describing: Set<AccessOperation> = [.read, .write, .delete, .alter]
 }
 
@@ -28,24 +29,24 @@ package enum ResourceType: Int8, CaseIterable, Sendable {
     }
 }
 
-/// What a request is about.
+/// The resource that a request accesses.
 package struct Resource: Hashable, Sendable {
     package var type: ResourceType
     package var name: String
 
-    package init(_ type: ResourceType, _ name: String) {
+    package init(_ type: ResourceType, name: String) {
         self.type = type
         self.name = name
     }
 
-    package static let cluster = Resource(.cluster, "kafka-cluster")
+    package static let cluster = Resource(.cluster, name: "kafka-cluster")
 }
 
-/// Which names of resources a rule is about.
+/// How an ACL matches resource names.
 package enum PatternType: Int8, CaseIterable, Sendable {
     /// The name itself; `*` stands for all.
     case literal = 3
-    /// All names that begin so.
+    /// All names with this prefix.
     case prefixed = 4
 }
 
@@ -67,8 +68,8 @@ package struct AccessRule: Hashable, Sendable {
     private let hosts: HostPattern
 
     package init(
-        _ permission: Permission, _ principal: Principal, _ operation: AccessOperation, _ type: ResourceType, _ name: String,
-        _ pattern: PatternType = .literal, host: String = "*"
+        _ permission: Permission, principal: Principal, operation: AccessOperation, type: ResourceType, name: String,
+        pattern: PatternType = .literal, host: String = "*"
     ) {
         self.permission = permission
         self.principal = principal
@@ -91,8 +92,8 @@ package struct AccessRule: Hashable, Sendable {
         }
     }
 
-    /// Whether the rule, which is about the resource and the principal, says something of the operation. A permission to change
-    /// something is one to see it; a prohibition is not.
+    /// Whether this ACL, already matched by resource and principal, applies to the operation. Allowing a change implies
+    /// allowing describe; a DENY has no such implication.
     func decides(_ wanted: AccessOperation, from address: HostAddress?) -> Bool {
         guard hosts.contains(address) else { return false }
         guard operation != wanted, operation != .all else { return true }

@@ -1,4 +1,4 @@
-// All access rules, found by the name of a resource and by principal, so that a decision takes as long with many rules as with few.
+// All ACLs, indexed by resource name and principal so that authorization time does not grow with their number.
 
 package import Basics
 
@@ -51,9 +51,9 @@ package struct AccessRules: Sendable {
 
     package init() {}
 
-    /// Rules whose ids nobody needs.
+    /// Builds an index for callers that do not need ACL IDs.
     package init(_ rules: [AccessRule]) {
-        for (index, rule) in rules.enumerated() { insert(rule, Uuid(high: 0, low: UInt64(index))) }
+        for (index, rule) in rules.enumerated() { insert(rule, id: Uuid(high: 0, low: UInt64(index))) }
     }
 
     package var isEmpty: Bool { byId.isEmpty }
@@ -65,7 +65,7 @@ package struct AccessRules: Sendable {
         return named?.rules[NameAndPrincipal(name: rule.name, principal: rule.principal)]?.contains(rule) ?? false
     }
 
-    package mutating func insert(_ rule: AccessRule, _ id: Uuid) {
+    package mutating func insert(_ rule: AccessRule, id: Uuid) {
         remove(id)
         revision += 1
         byId[id] = rule
@@ -97,15 +97,17 @@ package struct AccessRules: Sendable {
         }
     }
 
-    /// Calls `body` for each name or prefix with rules that covers `resource`. It gets the rules for `principal`, which are none
-    /// if all of them are for others.
-    func forEach(_ resource: Resource, _ principal: Principal, _ body: (ArraySlice<AccessRule>) -> Void) {
+    /// Calls `body` for each name or prefix with rules that covers `resource`. It gets the rules for `principal`, which
+    /// are none if all of them are for others.
+    func forEach(_ resource: Resource, principal: Principal, body: (ArraySlice<AccessRule>) -> Void) {
         guard let typed = types[resource.type] else { return }
         func visit(_ named: Named, _ name: String) {
             guard named.counts[name] != nil else { return }
             body((named.rules[NameAndPrincipal(name: name, principal: principal)] ?? [])[...])
             guard principal != AccessRule.everybody else { return }
-            if let shared = named.rules[NameAndPrincipal(name: name, principal: AccessRule.everybody)] { body(shared[...]) }
+            if let shared = named.rules[NameAndPrincipal(name: name, principal: AccessRule.everybody)] {
+                body(shared[...])
+            }
         }
         visit(typed.literal, resource.name)
         if resource.name != AccessRule.everyName { visit(typed.literal, AccessRule.everyName) }
@@ -117,7 +119,7 @@ package struct AccessRules: Sendable {
     }
 
     /// The rules for one type of resources that name `principal`, or everybody.
-    func rules(for principal: Principal, _ type: ResourceType) -> [AccessRule] {
+    func rules(for principal: Principal, type: ResourceType) -> [AccessRule] {
         Set([principal, AccessRule.everybody]).flatMap { ids[PrincipalAndType(principal: $0, type: type)] ?? [] }
             .compactMap { byId[$0] }
     }

@@ -1,12 +1,12 @@
-// Who may do what, as Kafka's StandardAuthorizer decides it: super users may do everything; then a prohibition counts more than any
-// permission, whatever the length of the names; what no rule covers is forbidden, unless the settings say otherwise.
+// ACL evaluation, matching Kafka's StandardAuthorizer. Super users are always allowed. Otherwise DENY takes precedence
+// over ALLOW, regardless of prefix length. Resources without ACLs are denied unless configured otherwise.
 
 package import Basics
 
-/// The settings beside the rules.
+/// The authorizer's settings.
 package struct AccessPolicy: Hashable, Sendable {
     package var superUsers: Set<Principal>
-    /// Whether everybody may do everything to a resource that no rule is about.
+    /// Whether resources without ACLs are open to everyone.
     package var allowsWithoutRules: Bool
 
     package init(superUsers: Set<Principal> = [], allowsWithoutRules: Bool = false) {
@@ -15,26 +15,27 @@ package struct AccessPolicy: Hashable, Sendable {
     }
 }
 
-/// Somebody who asks for rights, and the settings by which a node decides.
+/// A principal to authorize, with the node's authorizer settings.
 package struct AccessSubject: Hashable, Sendable {
     package var principal: Principal
-    /// Nil for an unknown address, which only rules for all hosts name.
+    /// Nil if unknown, in which case only wildcard-host ACLs match.
     package var address: HostAddress?
     package var policy: AccessPolicy
 
-    package init(_ principal: Principal, _ address: HostAddress?, _ policy: AccessPolicy) {
+    package init(_ principal: Principal, address: HostAddress?, policy: AccessPolicy) {
         self.principal = principal
         self.address = address
         self.policy = policy
     }
 
-    package func may(_ operation: AccessOperation, _ resource: Resource, by rules: AccessRules) -> Bool {
-        Authorizer(rules, policy).decide(principal, from: address, operation, resource).isAllowed
+    package func may(_ operation: AccessOperation, resource: Resource, by rules: AccessRules) -> Bool {
+        Authorizer(rules, policy: policy).decide(principal, from: address, operation: operation, resource: resource)
+            .isAllowed
     }
 }
 
-/// A decision, and why.
-package enum Verdict: Hashable, Sendable {
+/// An authorization result and its reason.
+package enum AclDecision: Hashable, Sendable {
     case superUser
     case allowed(by: AccessRule)
     case denied(by: AccessRule)
@@ -64,19 +65,19 @@ package struct Authorizer: Sendable {
     package var rules: AccessRules
     package var policy: AccessPolicy
 
-    package init(_ rules: AccessRules, _ policy: AccessPolicy) {
+    package init(_ rules: AccessRules, policy: AccessPolicy) {
         self.rules = rules
         self.policy = policy
     }
 
     package func decide(
-        _ principal: Principal, from host: HostAddress?, _ operation: AccessOperation, _ resource: Resource
-    ) -> Verdict {
+        _ principal: Principal, from host: HostAddress?, operation: AccessOperation, resource: Resource
+    ) -> AclDecision {
         guard !policy.superUsers.contains(principal) else { return .superUser }
         var hasRules = false
         var allowing: AccessRule?
         var denying: AccessRule?
-        rules.forEach(resource, principal) { matching in
+        rules.forEach(resource, principal: principal) { matching in
             hasRules = true
             for rule in matching where denying == nil && rule.decides(operation, from: host) {
                 if rule.permission == .deny { denying = rule } else { allowing = allowing ?? rule }
@@ -88,12 +89,16 @@ package struct Authorizer: Sendable {
     }
 
     /// Whether `principal` may do `operation` to at least one resource of the type, whether or not one exists.
-    package func allowsAny(_ principal: Principal, from host: HostAddress?, _ operation: AccessOperation, _ type: ResourceType)
+    package func allowsAny(
+        _ principal: Principal, from host: HostAddress?, operation: AccessOperation, type: ResourceType
+    )
         -> Bool
     {
-        // A name that nobody uses shows what holds without rules for single names.
-        if decide(principal, from: host, operation, Resource(type, "hardcode")).isAllowed { return true }
-        let matching = rules.rules(for: principal, type).filter { rule in
+        // Probe with an unused name to evaluate wildcard ACLs and the default policy.
+        if decide(principal, from: host, operation: operation, resource: Resource(type, name: "hardcode")).isAllowed {
+            return true
+        }
+        let matching = rules.rules(for: principal, type: type).filter { rule in
             (rule.operation == operation || rule.operation == .all) && rule.decides(operation, from: host)
         }
         let denied = matching.filter { $0.permission == .deny }
@@ -101,7 +106,8 @@ package struct Authorizer: Sendable {
             allowed.permission == .allow
                 && !denied.contains { rule in
                     switch rule.pattern {
-                    case .literal: rule.name == AccessRule.everyName || (allowed.pattern == .literal && rule.name == allowed.name)
+                    case .literal:
+                        rule.name == AccessRule.everyName || (allowed.pattern == .literal && rule.name == allowed.name)
                     case .prefixed: allowed.name != AccessRule.everyName && rule.covers(allowed.name)
                     }
                 }

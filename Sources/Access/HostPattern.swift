@@ -1,4 +1,4 @@
-// Which addresses an access rule names.
+// Matches client addresses against the host field of an ACL.
 
 package import Basics
 
@@ -8,7 +8,7 @@ package enum HostPattern: Hashable, Sendable {
     case address(HostAddress)
     /// A network (CIDR): the addresses whose first `bits` bits are the same.
     case network(HostAddress, bits: Int)
-    /// A text that is no address, and so names nobody.
+    /// An invalid address, which matches no client.
     case nobody
 
     package init(_ text: String) {
@@ -24,7 +24,8 @@ package enum HostPattern: Hashable, Sendable {
     /// Reads `ADDRESS/BITS`.
     package static func network(_ text: String) -> HostPattern? {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count == 2, let address = HostAddress(parts[0]), parts[1].allSatisfy(\.isNumber), let bits = Int(parts[1]),
+        guard parts.count == 2, let address = HostAddress(parts[0]), parts[1].allSatisfy(\.isNumber),
+            let bits = Int(parts[1]),
             bits <= address.bytes.count * 8
         else { return nil }
         return .network(address, bits: bits)

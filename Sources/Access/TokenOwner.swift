@@ -1,4 +1,4 @@
-// Whose a delegation token is to be.
+// Determines the owner of a requested delegation token.
 
 package import Basics
 package import WireProtocol

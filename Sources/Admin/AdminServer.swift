@@ -1,5 +1,5 @@
-// The listeners of a node for HTTP. The admin listener has metrics and health, the management listener RabbitMQ's API, and both have the console.
-// They serve from before the logs are opened until the process ends.
+// The node's HTTP listeners. The admin listener serves metrics and health checks, the management listener serves the
+// RabbitMQ API, and both serve the console. They run from before log loading until the process exits.
 
 import Basics
 package import Broker
@@ -18,51 +18,60 @@ private final class SharedBroker: Sendable {
     let value = Mutex<Broker?>(nil)
 }
 
-/// Any thread may call.
+/// Thread-safe.
 package final class AdminServer: Sendable {
     /// A request for metrics fails after this time if an event loop does not respond. Prometheus waits 10 seconds.
     private static let metricsTimeout: Duration = .seconds(5)
 
     private let environment: Environment
     private let configuration: NodeConfiguration
-    private let hosts: HostNames
+    private let hosts: HostHeaderAllowlist
     private let progress: RecoveryProgress
-    private let watch: LoopWatch
+    private let watch: LoopLivenessCheck
     private let broker = SharedBroker()
     private let console: Console
     private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
 
-    private init(_ node: NodeConfiguration, _ environment: Environment, _ progress: RecoveryProgress) {
+    private init(_ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress) {
         self.environment = environment
         self.progress = progress
         configuration = node
-        hosts = HostNames(node)
-        watch = LoopWatch(environment)
+        hosts = HostHeaderAllowlist(node)
+        watch = LoopLivenessCheck(environment)
         let shared = broker
         let clock = environment.clock
-        console = Console { () throws(ConsoleClosed) in
-            try ConsoleEntry(node, shared.value.withLock(\.self))
+        console = Console { () throws(ConsoleUnavailable) in
+            try ConsoleEndpoint(node, broker: shared.value.withLock(\.self))
         } measure: { activity in
-            shared.value.withLock(\.self)?.collectMetrics { activity.add(MetricTable.families($0), at: clock.wallClock) }
+            shared.value.withLock(\.self)?.collectMetrics {
+                activity.add(MetricTable.families($0), at: clock.wallClock)
+            }
         } managementAccount: { user, password, login in
-            ManagementDoor.account(user: user, password: password, login: login) { shared.value.withLock(\.self)?.amqp }
+            ManagementHttpHandler.account(user: user, password: password, login: login) {
+                shared.value.withLock(\.self)?.amqp
+            }
         }
     }
 
     /// Opens the listeners of `node`. A default one whose port is in use is left out.
     package static func start(
-        _ node: NodeConfiguration, _ environment: Environment, _ progress: RecoveryProgress, logger: Logger
+        _ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress, logger: Logger
     ) throws(StartFailure) -> AdminServer {
-        let admin = AdminServer(node, environment, progress)
+        let admin = AdminServer(node, environment: environment, progress: progress)
         if let listener = node.adminListener {
-            let key = (NodeConfiguration.adminListenerKey, isNeeded: node.asksForAdminListener)
-            try admin.open(listener, as: .admin, key, for: "metrics and health", HttpLimits(), logger) {
+            let key = (NodeConfiguration.adminListenerKey, isNeeded: node.isAdminListenerConfigured)
+            try admin.open(
+                listener, as: .admin, key: key, for: "metrics and health", limits: HttpLimits(), logger: logger
+            ) {
                 admin.handle($0, at: listener)
             }
         }
         if let listener = node.managementListener {
             let key = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
-            try admin.open(listener, as: .management, key, for: "RabbitMQ's management API", ManagementDoor.limits, logger) {
+            try admin.open(
+                listener, as: .management, key: key, for: "RabbitMQ's management API",
+                limits: ManagementHttpHandler.limits, logger: logger
+            ) {
                 admin.handleManagement($0, at: listener)
             }
         }
@@ -70,8 +79,8 @@ package final class AdminServer: Sendable {
     }
 
     private func open(
-        _ listener: Listener, as service: OpenPort.Service, _ key: (name: String, isNeeded: Bool), for purpose: String,
-        _ limits: HttpLimits, _ logger: Logger,
+        _ listener: Listener, as service: OpenPort.Service, key: (name: String, isNeeded: Bool), for purpose: String,
+        limits: HttpLimits, logger: Logger,
         handler: @escaping HttpServer.Handler
     ) throws(StartFailure) {
         let wanted = SocketAddress(host: listener.host, port: listener.port)
@@ -81,12 +90,15 @@ package final class AdminServer: Sendable {
             let address = "http://\(server.address)"
             let hasConsole = configuration.servesConsole(at: listener)
             logger.info(
-                "broker", "serves \(purpose)", [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
+                "broker", message: "serves \(purpose)",
+                fields: [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
         } catch {
-            guard !key.isNeeded, error.kind == .addressInUse else { throw .network("http://\(wanted) (\(key.name))", error) }
+            guard !key.isNeeded, error.kind == .addressInUse else {
+                throw .network("http://\(wanted) (\(key.name))", error)
+            }
             logger.info(
-                "broker", "runs without \(purpose) by HTTP, since another process uses the port",
-                [("address", "http://\(wanted)"), ("set", key.name)])
+                "broker", message: "runs without \(purpose) by HTTP, since another process uses the port",
+                fields: [("address", "http://\(wanted)"), ("set", key.name)])
         }
     }
 
@@ -101,7 +113,7 @@ package final class AdminServer: Sendable {
 
     // MARK: Requests
 
-    /// Responds to a request with a foreign Host header, and to one for the console. Returns whether it was such.
+    /// Handles console requests and requests with an unrecognized Host header. Returns false for all others.
     private func handlePage(_ exchange: HttpExchange, at listener: Listener, isManagementPort: Bool) -> Bool {
         guard hosts.accept(exchange.request.headers["host"]) else {
             let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
@@ -111,31 +123,34 @@ package final class AdminServer: Sendable {
         guard Console.serves(exchange.request.path), configuration["martlet.console"] != "off" else { return false }
         console.handle(
             exchange, isManagementPort: isManagementPort,
-            closed: configuration.consoleRejection(at: listener).map { ConsoleClosed($0) })
+            closed: configuration.consoleRejection(at: listener).map { ConsoleUnavailable($0) })
         return true
     }
 
     private func handleManagement(_ exchange: HttpExchange, at listener: Listener) {
-        guard !ManagementDoor.serves(exchange.request.path) else {
+        guard !ManagementHttpHandler.serves(exchange.request.path) else {
             let server = broker.value.withLock(\.self)?.amqp
-            return ManagementDoor.handle(exchange, server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
+            return ManagementHttpHandler.handle(
+                exchange, server: server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
         }
         guard !handlePage(exchange, at: listener, isManagementPort: true) else { return }
         exchange.respond(
             HttpResponse(
-                status: 404, text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
+                status: 404,
+                text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
     }
 
     private func handle(_ exchange: HttpExchange, at listener: Listener) {
         let request = exchange.request
         guard !handlePage(exchange, at: listener, isManagementPort: false) else { return }
         guard request.method == .get || request.method == .head else {
-            return exchange.respond(HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
+            return exchange.respond(
+                HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
         }
         switch request.path {
-        case "/metrics": sendMetrics(exchange, MetricTable.families)
-        case "/metrics/kafka": sendMetrics(exchange, KafkaMetricTable.families)
-        case "/metrics/rabbitmq": sendMetrics(exchange, RabbitMetricTable.families)
+        case "/metrics": sendMetrics(exchange, families: MetricTable.families)
+        case "/metrics/kafka": sendMetrics(exchange, families: KafkaMetricTable.families)
+        case "/metrics/rabbitmq": sendMetrics(exchange, families: RabbitMetricTable.families)
         case "/healthz/live": watch.check(exchange)
         case "/healthz/started": exchange.respond(started)
         case "/healthz/ready": sendReadiness(exchange)
@@ -160,7 +175,9 @@ package final class AdminServer: Sendable {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: openingLogs))
         }
-        exchange.respond(after: LoopWatch.responseTime) { HttpResponse(status: 503, text: "an event loop does not respond") }
+        exchange.respond(after: LoopLivenessCheck.responseTime) {
+            HttpResponse(status: 503, text: "an event loop does not respond")
+        }
         let waiting = Confined(exchange, to: exchange.server)
         broker.checkReadiness { problem in
             waiting.confinement.post {
@@ -170,7 +187,7 @@ package final class AdminServer: Sendable {
         }
     }
 
-    private func sendMetrics(_ exchange: HttpExchange, _ families: @escaping @Sendable (NodeSample) -> [MetricFamily]) {
+    private func sendMetrics(_ exchange: HttpExchange, families: @escaping @Sendable (NodeSample) -> [MetricFamily]) {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: openingLogs))
         }

@@ -1,13 +1,14 @@
-// Which Host headers the admin listener accepts. A web site can have its name point to the loopback address, and so make the
-// browser of a visitor send requests here; but the browser then names that site.
+// The Host header allowlist of the admin listener, which prevents DNS rebinding: a website can resolve its name to the
+// loopback address, but the browser still sends that site's name.
 
 package import Configuration
 
-package struct HostNames: Sendable {
+package struct HostHeaderAllowlist: Sendable {
     private let names: Set<String>
 
     package init(_ node: NodeConfiguration) {
-        let listeners = [node.adminListener, node.managementListener].compactMap(\.self) + node.listeners + node.advertised
+        let listeners =
+            [node.adminListener, node.managementListener].compactMap(\.self) + node.listeners + node.advertised
         names = Set(listeners.map { $0.host.lowercased() }).union(["localhost"])
     }
 

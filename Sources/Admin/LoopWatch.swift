@@ -1,15 +1,15 @@
-// Whether the event loops of a node run: each request for the liveness sends them a message. Nothing runs between two requests.
+// The liveness probe: each request posts a message to every event loop. Nothing runs between requests.
 
 import Basics
 import Environment
 import Http
 import Synchronization
 
-final class LoopWatch: Sendable {
+final class LoopLivenessCheck: Sendable {
     /// A probe gets its response within this time. Kubernetes waits one second.
     static let responseTime: Duration = .milliseconds(500)
     /// The node is not live if a loop has not handled a message for so long.
-    private static let silenceMax: Duration = .seconds(10)
+    private static let maxSilence: Duration = .seconds(10)
 
     private let environment: Environment
     /// When the oldest message was sent that each loop has not handled yet.
@@ -22,7 +22,7 @@ final class LoopWatch: Sendable {
 
     /// Responds as soon as all loops have handled a message, and otherwise after `responseTime`.
     func check(_ exchange: HttpExchange) {
-        exchange.respond(after: LoopWatch.responseTime) { self.response }
+        exchange.respond(after: LoopLivenessCheck.responseTime) { self.response }
         let waiting = Confined(exchange, to: exchange.server)
         let now = environment.clock.now
         for loop in environment.loops {
@@ -45,7 +45,7 @@ final class LoopWatch: Sendable {
     private var response: HttpResponse {
         let now = environment.clock.now
         let silence = waitingSince.withLock { times in times.map { now - ($0 ?? now) } }
-        guard let index = silence.firstIndex(where: { $0 > LoopWatch.silenceMax }) else {
+        guard let index = silence.firstIndex(where: { $0 > LoopLivenessCheck.maxSilence }) else {
             return HttpResponse(status: 200, text: "live")
         }
         let seconds = silence[index].wholeMilliseconds / 1000

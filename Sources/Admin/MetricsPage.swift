@@ -7,13 +7,13 @@ import Records
 
 enum MetricsPage {
     /// A shorter page is not worth the compression.
-    private static let compressedMin = 1024
+    private static let minCompressed = 1024
 
     static func response(_ families: [MetricFamily], to request: HttpRequest) -> HttpResponse {
         let format = MetricsText.Format(accept: request.headers["accept"])
         var headers = [("Content-Type", format.contentType), ("Vary", "Accept, Accept-Encoding")]
-        var body = ByteSlice(Array(MetricsText.page(families, format).utf8))
-        if body.count >= compressedMin, acceptsGzip(request.headers["accept-encoding"]),
+        var body = ByteSlice(Array(MetricsText.page(families, format: format).utf8))
+        if body.count >= minCompressed, acceptsGzip(request.headers["accept-encoding"]),
             let compressed = try? CompressionType.gzip.compress(body, level: 1)
         {
             headers.append(("Content-Encoding", "gzip"))

@@ -1,8 +1,9 @@
-// Waits until the members of a paused group have revoked their partitions, so that none of them can overwrite an offset.
+// Waits until the members of a paused group have revoked their partitions, so that none of them can overwrite an
+// offset.
 //
-// Rule: a classic group waits in a rebalance for each of its members, and none of them reads meanwhile. So a member that does not
-// revoke its partitions in time is removed from the group, as its coordinator would do after max.poll.interval.ms. If it is alive,
-// it joins again.
+// Rule: a classic group waits in a rebalance for each of its members, and none of them reads meanwhile. So a member
+// that does not revoke its partitions in time is removed from the group, as its coordinator would do after
+// max.poll.interval.ms. If it is alive, it joins again.
 
 package import Basics
 package import Client
@@ -11,36 +12,37 @@ import WireProtocol
 
 package struct GroupFence {
     package enum Outcome: Sendable {
-        /// No member has a partition. These members were removed for it.
+        /// No member owns a partition. The listed members were removed to achieve that.
         case idle(removed: [String])
         case interrupted
-        /// Members have partitions in spite of all.
+        /// Members still own partitions after the timeout.
         case busy
     }
 
     /// Written into the history of the group.
     package static let removalReason = "it did not revoke its partitions in time for a change of offsets"
-    /// The time for members that have committed nothing for long.
+    /// The shorter revocation timeout for members in `hanging`.
     private static let hangingLimit: Duration = .seconds(5)
-    /// The time for the rest after a removal.
+    /// Additional time for the group to become idle after late members are removed.
     private static let extraTime: Duration = .seconds(10)
 
-    /// The time that members have.
+    /// How long members have to revoke their partitions.
     package var waitLimit: Duration
-    /// Members that have committed nothing for long, though records wait.
+    /// Members that have not committed for a long time despite pending records.
     package var hanging: Set<String> = []
     package var isInterrupted: () -> Bool = { false }
 
     package init(waitLimit: Duration) { self.waitLimit = waitLimit }
 
-    package func awaitIdle(_ client: some WaitingClient, _ coordinator: Confined<CoordinatorClient>) throws(ClientError) -> Outcome
+    package func awaitIdle(_ client: some BlockingClient, coordinator: Confined<CoordinatorClient>) throws(ClientError)
+        -> Outcome
     {
         let begin = client.now
         var removed: [String] = []
         while true {
             let history: GroupHistory
             do throws(ClientError) {
-                history = try client.ask { $0.groupHistory(coordinator.value, completion: $1) }
+                history = try client.perform { $0.groupHistory(coordinator.value, completion: $1) }
             } catch .refused(.groupIdNotFound, _) {
                 // A group that does not exist has no members.
                 return .idle(removed: removed)
@@ -50,24 +52,29 @@ package struct GroupFence {
             let time = client.now - begin
             guard time < waitLimit + GroupFence.extraTime else { return .busy }
             let awaited = history.members.filter(\.value.isAwaited).keys.sorted()
-            let late = time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
+            let late =
+                time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
             if !late.isEmpty {
-                try client.ask { $0.removeMembers(coordinator.value, late, reason: GroupFence.removalReason, completion: $1) }
+                try client.perform {
+                    $0.removeMembers(coordinator.value, members: late, reason: GroupFence.removalReason, completion: $1)
+                }
                 removed += late
             }
-            client.call { client, done in _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) { done(()) } }
+            client.call { client, done in
+                _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) { done(()) }
+            }
         }
     }
 }
 
-extension WaitingClient {
+extension BlockingClient {
     fileprivate var now: Instant { call { client, done in done(client.loop.now) } }
 }
 
 extension Admin {
     /// Removes members from a group. Those that are alive join again. It is no error if a member has left meanwhile.
     func removeMembers(
-        _ coordinator: CoordinatorClient, _ members: [String], reason: String, completion: @escaping ResultHandler<Void>
+        _ coordinator: CoordinatorClient, members: [String], reason: String, completion: @escaping ResultHandler<Void>
     ) {
         let request = LeaveGroupRequest {
             $0.groupId = coordinator.key

@@ -1,5 +1,5 @@
-// The records that a change of settings would delete: the oldest ones of a topic, or of all topics that follow the brokers' settings, by
-// their age or by the size of the partitions.
+// Estimates how many records a retention change would delete, by age or size, from one topic or from all topics that
+// inherit the broker defaults.
 
 package import Basics
 package import Client
@@ -7,21 +7,23 @@ import WireProtocol
 
 /// The oldest records that a change of settings would delete.
 package struct RetentionLoss: Hashable, Sendable {
-    /// How many records go at most: a log loses whole segments, and compaction may have taken some records before.
+    /// An upper bound on the deleted records: logs delete only whole segments, and compaction may already have removed
+    /// some.
     package var records: Int64 = 0
-    /// The number of all records of the topics that the change concerns.
+    /// The total number of records in the affected topics.
     package var all: Int64 = 0
-    /// The records that go for their age are older.
+    /// The cutoff for records deleted by age.
     package var before: Timestamp?
     /// The topics that lose records.
     package var topics: Set<String> = []
-    /// Partitions whose leaders have not said which records they have, or how large those in the bucket are.
+    /// Partitions whose offsets, or whose size in tiered storage, could not be determined.
     var unknownCount = 0
 
-    /// The loss in words, behind `deletes`.
+    /// Describes the loss as a phrase that follows "deletes".
     package var text: String {
         guard unknownCount > 0 else { return knownText }
-        let unknown = "an unknown number of records in \(counted(unknownCount, "partition")) that cannot be measured now"
+        let unknown =
+            "an unknown number of records in \(counted(unknownCount, singular: "partition")) that cannot be measured now"
         return records > 0 ? "\(knownText), and \(unknown)," : unknown
     }
 
@@ -41,16 +43,16 @@ package struct RetentionLoss: Hashable, Sendable {
     }
 }
 
-extension WaitingClient {
-    /// Returns the records that `changes` of a topic or of brokers would delete; nil if there are none. An error that the change will
-    /// meet itself is none here.
+extension BlockingClient {
+    /// Returns the records that `changes` to a topic or broker configuration would delete, or nil if there are none.
+    /// Broker errors are ignored, since the change itself will report them.
     package func retentionLoss(
         of resource: ConfigResource, by changes: [ConfigChange], now: Timestamp
     ) throws(ClientError) -> RetentionLoss? {
         do throws(ClientError) {
             var loss = RetentionLoss()
             for (retention, topics) in try shortened(resource, by: changes) {
-                loss += try self.loss(of: topics, by: retention, now)
+                loss += try self.loss(of: topics, by: retention, now: now)
             }
             return loss.records > 0 || loss.unknownCount > 0 ? loss : nil
         } catch {
@@ -59,8 +61,10 @@ extension WaitingClient {
         }
     }
 
-    /// The topics that will keep their records for a shorter time or up to a smaller size, by what will count.
-    private func shortened(_ resource: ConfigResource, by changes: [ConfigChange]) throws(ClientError) -> [Retention: [String]] {
+    /// The topics whose retention time or size would shrink, grouped by their new retention.
+    private func shortened(_ resource: ConfigResource, by changes: [ConfigChange]) throws(ClientError) -> [Retention:
+        [String]]
+    {
         switch resource {
         case .topic(let topic):
             guard changes.contains(where: { Retention.keys.contains($0.name) }) else { return [:] }
@@ -68,33 +72,41 @@ extension WaitingClient {
             let next = Retention(present.merging(try newValues(changes, after: present)) { _, new in new })
             return next.isShorter(than: Retention(present)) ? [next: [topic]] : [:]
         case .broker(let node):
-            guard changes.contains(where: { change in Retention.keys.contains { change.name == "log.\($0)" } }) else { return [:] }
+            guard changes.contains(where: { change in Retention.keys.contains { change.name == "log.\($0)" } }) else {
+                return [:]
+            }
             return try shortened(by: changes, of: node)
         default: return [:]
         }
     }
 
-    /// The topics that have no settings of their own where `changes` of the brokers' ones shorten them.
+    /// The topics whose retention would shrink because they inherit the changed broker settings.
     private func shortened(by changes: [ConfigChange], of node: NodeId?) throws(ClientError) -> [Retention: [String]] {
         guard let described = node == nil ? try firstBroker : node else { return [:] }
-        let entries: [ConfigEntry] = try ask { $0.describeConfigs(.broker(described), completion: $1) }
-        // The sources of the protocol: that of one broker hides that of all, and this one the file and the default.
+        let entries: [ConfigEntry] = try perform { $0.describeConfigs(.broker(described), completion: $1) }
+        // Config sources by precedence: per-broker (2), cluster-wide (3), then the static file and the default.
         let source: Int8 = node == nil ? 3 : 2
         var (present, next): ([String: String], [String: String]) = ([:], [:])
         for entry in entries {
-            var layers = entry.layers.filter { $0.key >= source }
+            var layers = entry.valuesBySource.filter { $0.key >= source }
             present[entry.name] = layers.min { $0.key < $1.key }?.value
-            for change in changes where change.name == entry.name { layers[source] = change.value(after: present[entry.name]) }
+            for change in changes where change.name == entry.name {
+                layers[source] = change.value(after: present[entry.name])
+            }
             next[entry.name] = layers.min { $0.key < $1.key }?.value
         }
-        let topics: [TopicInfo] = try ask { $0.listTopics(completion: $1) }
+        let topics: [TopicInfo] = try perform { $0.listTopics(completion: $1) }
         var found: [Retention: [String]] = [:]
-        for part in Admin.parts(of: topics.map { ConfigResource.topic($0.name) }) {
-            let settings: [String: [ConfigEntry]] = try ask { $0.configs(part, keys: Retention.keys.sorted(), completion: $1) }
+        for part in Admin.chunks(of: topics.map { ConfigResource.topic($0.name) }) {
+            let settings: [String: [ConfigEntry]] = try perform {
+                $0.configs(part, keys: Retention.keys.sorted(), completion: $1)
+            }
             for (topic, entries) in settings {
-                let own = entries.filter { $0.sourceName == "topic" }.values
-                let retention = Retention(own, defaults: next)
-                if retention.isShorter(than: Retention(own, defaults: present)) { found[retention, default: []].append(topic) }
+                let overrides = entries.filter { $0.sourceName == "topic" }.values
+                let retention = Retention(overrides, defaults: next)
+                if retention.isShorter(than: Retention(overrides, defaults: present)) {
+                    found[retention, default: []].append(topic)
+                }
             }
         }
         return found
@@ -102,17 +114,19 @@ extension WaitingClient {
 
     private var firstBroker: NodeId? {
         get throws(ClientError) {
-            let cluster: ClusterDescription = try ask { $0.describeCluster(completion: $1) }
+            let cluster: ClusterDescription = try perform { $0.describeCluster(completion: $1) }
             return cluster.brokers.map(\.id).min()
         }
     }
 
     private func values(of resource: ConfigResource) throws(ClientError) -> [String: String] {
-        try ask { $0.describeConfigs(resource, completion: $1) }.values
+        try perform { $0.describeConfigs(resource, completion: $1) }.values
     }
 
-    /// The values after the changes. A setting that is removed has that of the brokers.
-    private func newValues(_ changes: [ConfigChange], after present: [String: String]) throws(ClientError) -> [String: String] {
+    /// The values after the changes. A deleted setting falls back to the broker's value.
+    private func newValues(_ changes: [ConfigChange], after present: [String: String]) throws(ClientError) -> [String:
+        String]
+    {
         var values: [String: String] = [:]
         for change in changes where Retention.keys.contains(change.name) {
             values[change.name] = change.value(after: present[change.name])
@@ -124,14 +138,16 @@ extension WaitingClient {
         return values
     }
 
-    private func loss(of topics: [String], by retention: Retention, _ now: Timestamp) throws(ClientError) -> RetentionLoss {
-        let described: [TopicInfo] = try ask { $0.describeTopics(topics, completion: $1) }
+    private func loss(of topics: [String], by retention: Retention, now: Timestamp) throws(ClientError) -> RetentionLoss
+    {
+        let described: [TopicInfo] = try perform { $0.describeTopics(topics, completion: $1) }
         let partitions = described.flatMap(\.topicPartitions)
-        // Brokers look for old records every five minutes by default. What will be too old then goes, too.
+        // By default, brokers check retention every five minutes. Include records that will have expired by then.
         let nextCheck = now.milliseconds + 300_000
         let oldest = retention.time.map { Timestamp(milliseconds: max(0, nextCheck - $0)) }
         var found = try offsets(partitions.with([.start, .end]))
-        // A search by time waits for the bucket, and old brokers know no local start. Neither may stop the change.
+        // A timestamp lookup may wait for tiered storage, and old brokers do not support the local start offset.
+        // Neither failure may block the change.
         let others: [OffsetSpec] = (oldest.map { [.time($0)] } ?? []) + (retention.bytes == nil ? [] : [.localStart])
         for spec in others {
             let result = call(within: .seconds(10)) {
@@ -153,7 +169,7 @@ extension WaitingClient {
             guard end > start else { continue }
             loss.all += end - start
             let firstKept = oldest.map { offset(.time($0)) } ?? start
-            // The size is that on the disk, and says nothing of the records in the bucket.
+            // The reported size covers only the local disk, not tiered storage.
             guard let firstKept, offset(.localStart) ?? start <= start else {
                 loss.unknownCount += 1
                 continue
@@ -170,9 +186,10 @@ extension WaitingClient {
 }
 
 extension ConfigChange {
-    /// The value of the key after this change of `present`; nil if the change removes it.
+    /// The result of applying this change to `present`, or nil if it deletes the setting.
     fileprivate func value(after present: String?) -> String? {
-        let (old, named) = ((present ?? "").split(separator: ","), (value ?? "").split(separator: ","))
+        let old = (present ?? "").split(separator: ",")
+        let named = (value ?? "").split(separator: ",")
         switch operation {
         case .set: return value
         case .delete: return nil
@@ -182,7 +199,7 @@ extension ConfigChange {
     }
 }
 
-/// When a topic deletes its oldest records.
+/// A topic's effective retention limits.
 private struct Retention: Hashable {
     static let keys: Set<String> = ["cleanup.policy", "retention.ms", "retention.bytes"]
 
@@ -192,27 +209,33 @@ private struct Retention: Hashable {
 
     init(_ values: [String: String]) {
         let deletes = values["cleanup.policy"]?.contains("delete") ?? true
-        func limit(_ key: String) -> Int64? { deletes ? values[key].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 } : nil }
-        (time, bytes) = (limit("retention.ms"), limit("retention.bytes"))
+        func limit(_ key: String) -> Int64? {
+            deletes ? values[key].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 } : nil
+        }
+        time = limit("retention.ms")
+        bytes = limit("retention.bytes")
     }
 
-    /// For a topic with `own` values, where the others are those of the brokers.
-    init(_ own: [String: String], defaults: [String: String]) {
-        let inherited = Retention.keys.filter { own[$0] == nil }
-        self.init(inherited.reduce(into: own) { values, key in values[key] = Retention.brokerValue(of: key, in: defaults) })
+    /// Combines a topic's overrides with the broker defaults.
+    init(_ overrides: [String: String], defaults: [String: String]) {
+        let inherited = Retention.keys.filter { overrides[$0] == nil }
+        self.init(
+            inherited.reduce(into: overrides) { values, key in
+                values[key] = Retention.brokerValue(of: key, in: defaults)
+            })
     }
 
     func isShorter(than other: Retention) -> Bool {
         time ?? .max < other.time ?? .max || bytes ?? .max < other.bytes ?? .max
     }
 
-    /// The part of `count` records by which a partition is too large.
+    /// Estimates how many of a partition's `count` records exceed the size limit.
     func excess(of size: Int64, count: Int64) -> Int64 {
         guard let bytes, size > bytes, size > 0 else { return 0 }
         return Int64((Double(count) * Double(size - bytes) / Double(size)).rounded(.up))
     }
 
-    /// The value of the brokers for the key of a topic.
+    /// Returns the broker-level default for a topic setting.
     static func brokerValue(of key: String, in values: [String: String]) -> String? {
         let names = ["log.\(key)"] + (key == "retention.ms" ? ["log.retention.minutes", "log.retention.hours"] : [])
         let found = names.first { values[$0] != nil }

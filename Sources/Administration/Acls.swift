@@ -1,4 +1,4 @@
-// DescribeAcls: the access rules that match a filter. The controller responds to CreateAcls and DeleteAcls.
+// DescribeAcls: lists the ACLs that match a filter. The controller handles CreateAcls and DeleteAcls.
 
 import Access
 import Basics
@@ -11,10 +11,14 @@ import WireProtocol
 enum AclsHandler {
     private typealias Rules = DescribeAclsResponse.DescribeAclsResource
 
-    static func describe(_ request: DescribeAclsRequest, _ call: Call) {
-        guard call.shard.node.access != nil else { return fail(.securityDisabled, ErrorCode.securityDisabled.accessMessage, call) }
+    static func describe(_ request: DescribeAclsRequest, call: Call) {
+        guard call.shard.node.access != nil else {
+            return fail(.securityDisabled, message: ErrorCode.securityDisabled.accessMessage, call: call)
+        }
         guard let filter = AccessFilter(request) else {
-            return fail(.invalidRequest, "The filter has a type, pattern, operation or permission that does not exist.", call)
+            return fail(
+                .invalidRequest,
+                message: "The filter has a type, pattern, operation or permission that does not exist.", call: call)
         }
         var resources: [Rules] = []
         for (_, rule) in call.shard.view.image.accessRules.matching(filter) {
@@ -32,11 +36,11 @@ enum AclsHandler {
                     })
             }
         }
-        call.answer(DescribeAclsResponse { $0.resources = resources })
+        call.respond(DescribeAclsResponse { $0.resources = resources })
     }
 
-    private static func fail(_ code: ErrorCode, _ message: String, _ call: Call) {
-        call.answer(
+    private static func fail(_ code: ErrorCode, message: String, call: Call) {
+        call.respond(
             DescribeAclsResponse {
                 $0.errorCode = code
                 $0.errorMessage = message

@@ -1,4 +1,4 @@
-// The APIs by which people and their tools look after a cluster, beside those of `Serving`.
+// The dispatch table entries for Kafka's admin APIs.
 
 import ClusterImage
 import Metadata
@@ -12,32 +12,34 @@ extension ApiTable {
     package static let complete = ApiTable(adding: administration)
 
     private static let administration: [Api] = [
-        Api(DescribeClientQuotasRequest.self) { request, call in call.answer(call.shard.view.image.quotas.describe(request)) },
-        Api(DescribeDelegationTokenRequest.self, DelegationTokensHandler.describe),
-        Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, $1).start() },
-        Api(DescribeAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer", AclsHandler.describe),
-        Api(DescribeUserScramCredentialsRequest.self, ScramUsersHandler.describe),
-        Api(DescribeConfigsRequest.self, length: .long, DescribeConfigsHandler.handle),
-        Api(AlterReplicaLogDirsRequest.self, AlterReplicaLogDirsHandler.handle),
-        Api(DescribeLogDirsRequest.self, length: .long, DescribeLogDirsHandler.handle),
-        Api(DescribeProducersRequest.self, DescribeProducersHandler.handle),
-        Api(DescribeClusterRequest.self, kind: .metadata, DescribeClusterHandler.handle),
-        Api(ListConfigResourcesRequest.self, ListConfigResourcesHandler.handle),
-        Api(DescribeTopicPartitionsRequest.self, kind: .metadata, DescribeTopicPartitionsHandler.handle),
+        Api(DescribeClientQuotasRequest.self) { request, call in
+            call.respond(call.shard.view.image.quotas.describe(request))
+        },
+        Api(DescribeDelegationTokenRequest.self, handler: DelegationTokensHandler.describe),
+        Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, call: $1).start() },
+        Api(DescribeAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer", handler: AclsHandler.describe),
+        Api(DescribeUserScramCredentialsRequest.self, handler: ScramUsersHandler.describe),
+        Api(DescribeConfigsRequest.self, length: .long, handler: DescribeConfigsHandler.handle),
+        Api(AlterReplicaLogDirsRequest.self, handler: AlterReplicaLogDirsHandler.handle),
+        Api(DescribeLogDirsRequest.self, length: .long, handler: DescribeLogDirsHandler.handle),
+        Api(DescribeProducersRequest.self, handler: DescribeProducersHandler.handle),
+        Api(DescribeClusterRequest.self, kind: .metadata, handler: DescribeClusterHandler.handle),
+        Api(ListConfigResourcesRequest.self, handler: ListConfigResourcesHandler.handle),
+        Api(DescribeTopicPartitionsRequest.self, kind: .metadata, handler: DescribeTopicPartitionsHandler.handle),
         Api(
             GetTelemetrySubscriptionsRequest.self,
             remark: "announced, as PushTelemetry, while there are subscriptions",
-            ClientMetricsHandler.subscribe),
+            handler: ClientMetricsHandler.subscribe),
         Api(
             PushTelemetryRequest.self, length: .any,
             remark: "a broker keeps the last values of each client, which the console shows",
-            ClientMetricsHandler.push),
+            handler: ClientMetricsHandler.push),
         forController(
             CreateTopicsRequest.self,
             remark:
                 "REQUEST_TIMED_OUT where no controller responds within the time that the request names, at most 30 s, as for all that it"
                 + " decides"),
-        Api(DeleteTopicsRequest.self, forwardedAs: DeleteTopicsRequest.self, DeleteTopicsHandler.handle),
+        Api(DeleteTopicsRequest.self, forwardedAs: DeleteTopicsRequest.self, handler: DeleteTopicsHandler.handle),
         forController(
             CreatePartitionsRequest.self,
             remark: "not for `__consumer_offsets`: groups would lose what they have committed"),
@@ -60,30 +62,36 @@ extension ApiTable {
         forController(DeleteAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
         forController(
             AlterUserScramCredentialsRequest.self,
-            remark: "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"),
+            remark:
+                "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"
+        ),
         forController(
             AlterClientQuotasRequest.self,
-            remark: "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"),
+            remark: "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"
+        ),
         forController(CreateDelegationTokenRequest.self),
         forController(RenewDelegationTokenRequest.self),
         forController(ExpireDelegationTokenRequest.self),
     ]
 
-    /// The API of a request that a broker forwards to the active controller, but for what the broker itself decides.
+    /// An API that is forwarded to the active controller, except for the parts the broker handles locally.
     private static func forController<Request: ControllerRequest>(_ type: Request.Type, remark: String = "") -> Api {
         Api(type, forwardedAs: type, remark: remark) { request, call in
             if let request = request as? IncrementalAlterConfigsRequest,
-                ConnectionChanges.handle(request, call) || LoggerLevels.change(request, call)
-                    || AmqpManagement.change(request, call) || DelayExplanation.cancel(request, call)
+                ConnectionChanges.handle(request, call: call) || LoggerLevels.change(request, call: call)
+                    || AmqpManagement.change(request, call: call) || DelayDiagnostics.cancel(request, call: call)
             {
                 return
             }
-            if let request = request as? any DelegationTokenRequest, DelegationTokensHandler.refuse(request, call) { return }
+            if let request = request as? any DelegationTokenRequest, DelegationTokensHandler.refuse(request, call: call)
+            {
+                return
+            }
             // On a listener for controllers the active controller decides at once.
             if call.context.origin.kind == .broker, let request = request as? any AlterRequest {
-                return SubscriptionChanges.handle(request, call)
+                return SubscriptionChanges.handle(request, call: call)
             }
-            ControllerHandler.handle(request, call)
+            ControllerHandler.handle(request, call: call)
         }
     }
 }

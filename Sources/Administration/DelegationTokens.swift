@@ -1,4 +1,5 @@
-// Delegation tokens (KIP-48, KIP-373): who may ask for them, and the list of them. The controller handles the other requests.
+// Delegation tokens (KIP-48, KIP-373): checks client eligibility and lists tokens. The controller handles the other
+// requests.
 
 import Basics
 import Bytes
@@ -11,25 +12,26 @@ import Serving
 import WireProtocol
 
 enum DelegationTokensHandler {
-    /// Whether the client may ask for tokens at all: it must be known, by something else than a token.
-    private static func mayAsk(_ call: Call) -> Bool {
+    /// Token requests require a client that authenticated by some means other than a delegation token.
+    private static func allowsTokenRequests(_ call: Call) -> Bool {
         let origin = call.context.origin
         guard !origin.hasDelegationToken,
             let listener = call.shard.node.configuration.listeners.first(where: { $0.name == origin.listener })
         else { return false }
-        return listener.protocolName.hasPrefix("SASL") || listener.protocolName == "SSL" && origin.principal != .anonymous
+        return listener.protocolName.hasPrefix("SASL")
+            || listener.protocolName == "SSL" && origin.principal != .anonymous
     }
 
     /// Rejects `request` if the client may not ask for tokens. Returns whether it did.
-    static func refuse(_ request: some DelegationTokenRequest, _ call: Call) -> Bool {
-        guard !mayAsk(call) else { return false }
-        call.answer(request.errorResponse(.delegationTokenRequestNotAllowed, for: call.context.origin.principal))
+    static func refuse(_ request: some DelegationTokenRequest, call: Call) -> Bool {
+        guard !allowsTokenRequests(call) else { return false }
+        call.respond(request.errorResponse(.delegationTokenRequestNotAllowed, for: call.context.origin.principal))
         return true
     }
 
-    static func describe(_ request: DescribeDelegationTokenRequest, _ call: Call) {
-        func refuse(_ code: ErrorCode) { call.answer(DescribeDelegationTokenResponse { $0.errorCode = code }) }
-        guard mayAsk(call) else { return refuse(.delegationTokenRequestNotAllowed) }
+    static func describe(_ request: DescribeDelegationTokenRequest, call: Call) {
+        func refuse(_ code: ErrorCode) { call.respond(DescribeDelegationTokenResponse { $0.errorCode = code }) }
+        guard allowsTokenRequests(call) else { return refuse(.delegationTokenRequestNotAllowed) }
         guard let key = DelegationTokenKey(call.shard.node.configuration["delegation.token.secret.key"]) else {
             return refuse(.delegationTokenAuthDisabled)
         }
@@ -37,19 +39,22 @@ enum DelegationTokensHandler {
         let found = call.shard.view.image.delegationTokens.filter { token in
             owners.map { !$0.isDisjoint(with: token.maySee) } ?? true
         }
-        call.answer(
+        call.respond(
             DescribeDelegationTokenResponse {
-                $0.tokens = found.map { DescribeDelegationTokenResponse.DescribedDelegationToken($0, key) }
+                $0.tokens = found.map { DescribeDelegationTokenResponse.DescribedDelegationToken($0, key: key) }
             })
     }
 }
 
 extension DescribeDelegationTokenResponse.DescribedDelegationToken {
-    fileprivate init(_ token: DelegationTokenRecord, _ key: DelegationTokenKey) {
+    fileprivate init(_ token: DelegationTokenRecord, key: DelegationTokenKey) {
         self.init()
-        let (owner, requester) = (Principal(token.owner), Principal(token.requester))
-        (principalType, principalName) = (owner?.type ?? "", owner?.name ?? "")
-        (tokenRequesterPrincipalType, tokenRequesterPrincipalName) = (requester?.type ?? "", requester?.name ?? "")
+        let owner = Principal(token.owner)
+        let requester = Principal(token.requester)
+        principalType = owner?.type ?? ""
+        principalName = owner?.name ?? ""
+        tokenRequesterPrincipalType = requester?.type ?? ""
+        tokenRequesterPrincipalName = requester?.name ?? ""
         issueTimestamp = token.issueTimestamp
         expiryTimestamp = token.expirationTimestamp
         maxTimestamp = token.maxTimestamp

@@ -1,6 +1,6 @@
-// DeleteRecords (KIP-107): raises the log start offset of partitions. The leader first syncs the log, so that its recovery point
-// cannot lie below the new start, and writes the log start checkpoint. The response leaves when all live replicas have the new
-// start, as their fetches say, or with REQUEST_TIMED_OUT.
+// DeleteRecords (KIP-107): raises the log start offset of partitions. The leader first syncs the log, so that its
+// recovery point cannot lie below the new start, and writes the log start checkpoint. The response leaves when all live
+// replicas have the new start, as their fetches say, or with REQUEST_TIMED_OUT.
 
 import Basics
 import ClusterImage
@@ -39,7 +39,7 @@ final class DeleteRecordsOperation {
     private var timer: TimerToken?
     private var isComplete = false
 
-    init(_ request: DeleteRecordsRequest, _ call: Call) {
+    init(_ request: DeleteRecordsRequest, call: Call) {
         self.request = request
         self.call = call
         deadline = call.loop.now + .milliseconds(Int64(max(0, request.timeoutMs)))
@@ -54,8 +54,9 @@ final class DeleteRecordsOperation {
                     $0.partitionIndex = partition.partitionIndex
                 }
                 do throws(PartitionError) {
-                    let (replica, offset) = try plan(partition, view)
-                    pending.append(Deletion(topic: topicIndex, partition: partitionIndex, replica: replica, offset: offset))
+                    let (replica, offset) = try plan(partition, topic: view)
+                    pending.append(
+                        Deletion(topic: topicIndex, partition: partitionIndex, replica: replica, offset: offset))
                 } catch {
                     result.lowWatermark = DeleteRecordsOperation.unknownLowWatermark
                     result.errorCode = error.code
@@ -63,13 +64,13 @@ final class DeleteRecordsOperation {
                 response.topics[topicIndex].partitions.append(result)
             }
         }
-        guard !pending.isEmpty else { return call.answer(response) }
-        deleteHere()
+        guard !pending.isEmpty else { return call.respond(response) }
+        deleteLocally()
     }
 
     /// Returns the replica and its new log start offset.
     private func plan(
-        _ requested: DeleteRecordsRequest.DeleteRecordsPartition, _ topic: TopicView?
+        _ requested: DeleteRecordsRequest.DeleteRecordsPartition, topic: TopicView?
     ) throws(PartitionError) -> (Partition, Offset) {
         guard let topic, topic.image.partitions[requested.partitionIndex] != nil else {
             throw .unknownPartition
@@ -89,24 +90,27 @@ final class DeleteRecordsOperation {
 
     // MARK: This replica
 
-    private func deleteHere() {
-        let (replicas, deletions) = (call.shard.replicas, pending)
+    private func deleteLocally() {
+        let replicas = call.shard.replicas
+        let deletions = pending
         call.runOnPool({ () -> [Bool] in
             let areDeleted = deletions.map { deletion in
-                DeleteRecordsOperation.logFailure(replicas, "cannot sync the log to delete its records") {
+                DeleteRecordsOperation.logFailure(replicas, message: "cannot sync the log to delete its records") {
                     () throws(StorageError) in
                     try deletion.replica.log.sync()
                     deletion.replica.log.advanceStart(to: deletion.offset)
                 }
             }
-            let isCheckpointed = DeleteRecordsOperation.logFailure(replicas, "cannot write the checkpoints of a log directory") {
+            let isCheckpointed = DeleteRecordsOperation.logFailure(
+                replicas, message: "cannot write the checkpoints of a log directory"
+            ) {
                 () throws(StorageError) in
                 try replicas.local.writeCheckpoints()
             }
             return areDeleted.map { $0 && isCheckpointed }
         }) { areDone in
             for (deletion, isDone) in zip(self.pending, areDone) where !isDone {
-                self.finishPartition(deletion, .kafkaStorageError)
+                self.finishPartition(deletion, code: .kafkaStorageError)
             }
             self.pending = zip(self.pending, areDone).filter(\.1).map(\.0)
             for id in Set(self.pending.map(\.replica.topicId)).sorted() { self.call.shard.context.onQueueChange(id) }
@@ -115,19 +119,19 @@ final class DeleteRecordsOperation {
     }
 
     private static func logFailure(
-        _ replicas: ReplicaService, _ message: String, _ body: () throws(StorageError) -> Void
+        _ replicas: ReplicaService, message: String, body: () throws(StorageError) -> Void
     ) -> Bool {
         do throws(StorageError) {
             try body()
             return true
         } catch {
-            replicas.node.logger.error("log", message, [("reason", "\(error)")])
+            replicas.node.logger.error("log", message: message, fields: [("reason", "\(error)")])
             return false
         }
     }
 
     private func finishPartition(
-        _ deletion: Deletion, _ code: ErrorCode, _ lowWatermark: Int64 = DeleteRecordsOperation.unknownLowWatermark
+        _ deletion: Deletion, code: ErrorCode, lowWatermark: Int64 = DeleteRecordsOperation.unknownLowWatermark
     ) {
         response.topics[deletion.topic].partitions[deletion.partition].errorCode = code
         response.topics[deletion.topic].partitions[deletion.partition].lowWatermark = lowWatermark
@@ -143,11 +147,11 @@ final class DeleteRecordsOperation {
         let view = call.shard.view
         pending.removeAll { deletion in
             guard let low = deletion.replica.lowWatermark(isLive: { view.image.isUnfenced($0) }) else {
-                finishPartition(deletion, view.errorCode(ofFormerLeader: deletion.replica))
+                finishPartition(deletion, code: view.errorCode(ofFormerLeader: deletion.replica))
                 return true
             }
             let isReached = low >= deletion.offset
-            finishPartition(deletion, isReached ? .none : .requestTimedOut, low.rawValue)
+            finishPartition(deletion, code: isReached ? .none : .requestTimedOut, lowWatermark: low.rawValue)
             return isReached
         }
         guard !pending.isEmpty, !isLast, call.loop.now < deadline else { return finish() }
@@ -156,7 +160,8 @@ final class DeleteRecordsOperation {
 
     /// Registers for all changes before the low watermarks are read, so that none is missed.
     private func watch() {
-        let (operation, loop) = (Confined(self, to: call.loop), call.loop)
+        let operation = Confined(self, to: call.loop)
+        let loop = call.loop
         watches = pending.map { deletion in
             (deletion.replica, deletion.replica.watchLowWatermark { loop.post { operation.value.respondOrPark() } })
         }
@@ -175,7 +180,7 @@ final class DeleteRecordsOperation {
 
     private func finish() {
         stop()
-        call.answer(response)
+        call.respond(response)
     }
 
     private func stopWatching() {
@@ -194,7 +199,9 @@ final class DeleteRecordsOperation {
 extension ClusterView {
     /// Returns the error for a partition that this node led when the request began.
     fileprivate func errorCode(ofFormerLeader replica: Partition) -> ErrorCode {
-        guard byId[replica.topicId]?.image.partitions[replica.id.partition] != nil else { return .unknownTopicOrPartition }
-        return replica.folder.isOffline ? .kafkaStorageError : .notLeaderOrFollower
+        guard byId[replica.topicId]?.image.partitions[replica.id.partition] != nil else {
+            return .unknownTopicOrPartition
+        }
+        return replica.directory.isOffline ? .kafkaStorageError : .notLeaderOrFollower
     }
 }

@@ -1,5 +1,5 @@
-// DescribeCluster (KIP-700): the nodes that a client can reach. On a listener for clients they are brokers, on a listener for
-// controllers they are controllers (KIP-919). Tools with `--bootstrap-controller` send it first.
+// DescribeCluster (KIP-700): the nodes that a client can reach. On a listener for clients they are brokers, on a
+// listener for controllers they are controllers (KIP-919). Tools with `--bootstrap-controller` send it first.
 
 import Basics
 import ClusterImage
@@ -15,24 +15,27 @@ enum DescribeClusterHandler {
         case controller = 2
     }
 
-    static func handle(_ request: DescribeClusterRequest, _ call: Call) {
+    static func handle(_ request: DescribeClusterRequest, call: Call) {
         let own = call.context.origin.kind == .controller ? EndpointType.controller : .broker
         switch EndpointType(rawValue: request.endpointType) {
-        case own: call.answer(own == .controller ? controllers(call) : response(request, call))
+        case own: call.respond(own == .controller ? controllers(call) : response(request, call: call))
         case let wanted?:
-            answerError(
-                call, .mismatchedEndpointType,
-                "The request was sent to an endpoint of type \(name(own)), but we wanted an endpoint of type \(name(wanted))"
+            respondWithError(
+                call, code: .mismatchedEndpointType,
+                message:
+                    "The request was sent to an endpoint of type \(name(own)), but we wanted an endpoint of type \(name(wanted))"
             )
-        case nil: answerError(call, .unsupportedEndpointType, "Unsupported endpoint type \(request.endpointType)")
+        case nil:
+            respondWithError(
+                call, code: .unsupportedEndpointType, message: "Unsupported endpoint type \(request.endpointType)")
         }
     }
 
     private static func name(_ type: EndpointType) -> String { type == .broker ? "BROKER" : "CONTROLLER" }
 
     /// Version 0 has no error codes for endpoint types.
-    private static func answerError(_ call: Call, _ code: ErrorCode, _ message: String) {
-        call.answer(
+    private static func respondWithError(_ call: Call, code: ErrorCode, message: String) {
+        call.respond(
             DescribeClusterResponse {
                 $0.errorCode = call.version == 0 ? .invalidRequest : code
                 $0.errorMessage = message
@@ -59,7 +62,7 @@ enum DescribeClusterHandler {
         }
     }
 
-    private static func response(_ request: DescribeClusterRequest, _ call: Call) -> DescribeClusterResponse {
+    private static func response(_ request: DescribeClusterRequest, call: Call) -> DescribeClusterResponse {
         let view = call.shard.view
         let brokers = view.image.brokers.values.filter { !$0.isFenced || request.includeFencedBrokers }
         return DescribeClusterResponse {

@@ -1,5 +1,5 @@
-// DescribeConfigs: all keys of a topic, a broker, a group or a client metrics subscription, with their values and sources
-// (`ConfigurationDescription`).
+// DescribeConfigs: all keys of a topic, a broker, a group or a client metrics subscription, with their values and
+// sources (`ConfigurationDescription`).
 
 import Authorization
 import Basics
@@ -11,48 +11,58 @@ import Serving
 import WireProtocol
 
 enum DescribeConfigsHandler {
-    static func handle(_ request: DescribeConfigsRequest, _ call: Call) {
+    static func handle(_ request: DescribeConfigsRequest, call: Call) {
         // A repeated resource is described once. Else a small request could ask for a response without limit.
         var (wanted, seen): (DescribeConfigsRequest, [Int8: Set<String>]) = (request, [:])
         wanted.resources.removeAll { !seen[$0.resourceType, default: []].insert($0.resourceName).inserted }
         let unique = wanted
-        Explanations.collect(unique, call) { answer(unique, $0, call) }
+        DiagnosticQueries.collect(unique, call: call) { answer(unique, explanations: $0, call: call) }
     }
 
-    private static func answer(_ request: DescribeConfigsRequest, _ explanations: Explanations, _ call: Call) {
+    private static func answer(_ request: DescribeConfigsRequest, explanations: DiagnosticQueries, call: Call) {
         let description = ConfigurationDescription(
-            image: call.shard.view.image, node: call.shard.node.configuration, includesSynonyms: request.includeSynonyms,
+            image: call.shard.view.image, node: call.shard.node.configuration,
+            includesSynonyms: request.includeSynonyms,
             includesDocumentation: request.includeDocumentation)
-        call.answer(
+        call.respond(
             DescribeConfigsResponse {
                 $0.results = request.resources.map { resource in
-                    explanations[resource.resourceType, resource.resourceName] ?? describe(resource, description, call)
+                    explanations[resource.resourceType, resource.resourceName]
+                        ?? describe(resource, description: description, call: call)
                 }
             })
     }
 
     private static func describe(
-        _ resource: DescribeConfigsRequest.DescribeConfigsResource, _ description: ConfigurationDescription,
-        _ call: Call
+        _ resource: DescribeConfigsRequest.DescribeConfigsResource, description: ConfigurationDescription,
+        call: Call
     ) -> DescribeConfigsResponse.DescribeConfigsResult {
-        let (type, name) = (resource.resourceType, resource.resourceName)
+        let type = resource.resourceType
+        let name = resource.resourceName
         guard let kind = ConfigurationResource.Kind(rawValue: type) else {
-            return .init(type, name, .invalidRequest, "Unsupported resource type: \(type)")
+            return .init(type, name: name, code: .invalidRequest, message: "Unsupported resource type: \(type)")
         }
-        if let (code, message) = resourceError(kind, name, call) { return .init(type, name, code, message) }
-        var entries = kind == .brokerLogger ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, name)
+        if let (code, message) = resourceError(kind, name: name, call: call) {
+            return .init(type, name: name, code: code, message: message)
+        }
+        var entries =
+            kind == .brokerLogger ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, name: name)
         if let keys = resource.configurationKeys, !keys.isEmpty {
             let wanted = Set(keys)
             entries.removeAll { !wanted.contains($0.name) }
         } else if kind == .topic {
             // Tools create topics from the settings of others, and must not copy their identity in the bucket.
-            entries.removeAll { TieringConfiguration.isState($0.name) }
+            entries.removeAll { TieringConfiguration.isInternalState($0.name) }
         }
-        return .init { ($0.resourceType, $0.resourceName, $0.configs) = (type, name, entries) }
+        return .init {
+            $0.resourceType = type
+            $0.resourceName = name
+            $0.configs = entries
+        }
     }
 
     private static func resourceError(
-        _ kind: ConfigurationResource.Kind, _ name: String, _ call: Call
+        _ kind: ConfigurationResource.Kind, name: String, call: Call
     ) -> (ErrorCode, String)? {
         let id = call.shard.node.nodeId
         switch kind {

@@ -1,5 +1,5 @@
-// DescribeLogDirs: the log directories of this node, the partitions in them, and the free space. The pool collects this, since
-// it may wait for the disks.
+// DescribeLogDirs: the log directories of this node, the partitions in them, and the free space. The pool collects
+// this, since it may wait for the disks.
 
 import Basics
 import Environment
@@ -11,7 +11,7 @@ import Serving
 import WireProtocol
 
 enum DescribeLogDirsHandler {
-    static func handle(_ request: DescribeLogDirsRequest, _ call: Call) {
+    static func handle(_ request: DescribeLogDirsRequest, call: Call) {
         let wanted = request.topics.map { topics in
             Set(topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } })
         }
@@ -19,8 +19,8 @@ enum DescribeLogDirsHandler {
         let loop = call.loop
         let confinedCall = Confined(call, to: loop)
         replicas.node.environment.pool.run {
-            let results = describe(replicas.local, wanted)
-            loop.post { confinedCall.value.answer(DescribeLogDirsResponse { $0.results = results }) }
+            let results = describe(replicas.local, wanted: wanted)
+            loop.post { confinedCall.value.respond(DescribeLogDirsResponse { $0.results = results }) }
         }
     }
 
@@ -36,43 +36,43 @@ enum DescribeLogDirsHandler {
     private struct Entry {
         var id: TopicPartition
         var log: PartitionLog
-        var folder: LogFolder
+        var directory: LogDirectory
         /// Offsets between the end of this log and the offset that it has to reach.
         var lag: Int64
         var isFuture: Bool
     }
 
-    private static func entries(_ replicas: LocalReplicas, _ wanted: Set<TopicPartition>?) -> [Entry] {
+    private static func entries(_ replicas: LocalReplicas, wanted: Set<TopicPartition>?) -> [Entry] {
         let current = replicas.all().map { entry in
             let lag = max(0, entry.partition.highWatermark - entry.partition.log.endOffset)
-            return Entry(id: entry.id, log: entry.partition.log, folder: entry.folder, lag: lag, isFuture: false)
+            return Entry(id: entry.id, log: entry.partition.log, directory: entry.folder, lag: lag, isFuture: false)
         }
         let futures = replicas.moving.compactMap { id -> Entry? in
             guard let future = replicas.future(of: id)?.future else { return nil }
             let lag = future.replica.log.endOffset - future.log.endOffset
-            return Entry(id: id, log: future.log, folder: future.folder, lag: lag, isFuture: true)
+            return Entry(id: id, log: future.log, directory: future.logDirectory, lag: lag, isFuture: true)
         }
         return (current + futures).filter { wanted?.contains($0.id) ?? true }.sorted { $0.id < $1.id }
     }
 
     private static func describe(
-        _ replicas: LocalReplicas, _ wanted: Set<TopicPartition>?
+        _ replicas: LocalReplicas, wanted: Set<TopicPartition>?
     ) -> [DescribeLogDirsResponse.DescribeLogDirsResult] {
-        let all = entries(replicas, wanted)
+        let all = entries(replicas, wanted: wanted)
         let unopened = replicas.unopened.map { failed($0) }
         return unopened
-            + replicas.folders.map { folder in
-                guard !folder.health.isOffline else { return failed(folder.path) }
+            + replicas.directories.map { directory in
+                guard !directory.health.isOffline else { return failed(directory.path) }
                 return DescribeLogDirsResponse.DescribeLogDirsResult {
-                    $0.logDir = folder.path
-                    $0.isCordoned = replicas.isCordoned(folder)
-                    if let space = try? folder.fileSystem.space(folder.path) {
+                    $0.logDir = directory.path
+                    $0.isCordoned = replicas.isCordoned(directory)
+                    if let space = try? directory.fileSystem.space(directory.path) {
                         $0.totalBytes = Int64(space.total)
                         $0.usableBytes = Int64(space.free)
                     } else {
                         $0.errorCode = .kafkaStorageError
                     }
-                    for entry in all where entry.folder === folder {
+                    for entry in all where entry.directory === directory {
                         let partition = DescribeLogDirsResponse.DescribeLogDirsPartition {
                             $0.partitionIndex = entry.id.partition
                             $0.partitionSize = Int64(entry.log.size)

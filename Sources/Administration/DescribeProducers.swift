@@ -9,7 +9,7 @@ import Serving
 import WireProtocol
 
 enum DescribeProducersHandler {
-    static func handle(_ request: DescribeProducersRequest, _ call: Call) {
+    static func handle(_ request: DescribeProducersRequest, call: Call) {
         // A repeated partition is described once. Else a small request could ask for a response without limit.
         var seen: Set<TopicPartition> = []
         let topics = request.topics.map { topic in
@@ -17,14 +17,14 @@ enum DescribeProducersHandler {
             let wanted = topic.partitionIndexes.filter { seen.insert(TopicPartition(topic.name, $0)).inserted }
             return DescribeProducersResponse.TopicResponse {
                 $0.name = topic.name
-                $0.partitions = wanted.map { describe($0, of: view, call.shard) }
+                $0.partitions = wanted.map { describe($0, of: view, shard: call.shard) }
             }
         }
-        call.answer(DescribeProducersResponse { $0.topics = topics })
+        call.respond(DescribeProducersResponse { $0.topics = topics })
     }
 
     private static func describe(
-        _ index: Int32, of topic: TopicView?, _ shard: Shard
+        _ index: Int32, of topic: TopicView?, shard: Shard
     ) -> DescribeProducersResponse.PartitionResponse {
         var response = DescribeProducersResponse.PartitionResponse { $0.partitionIndex = index }
         do throws(PartitionError) {

@@ -1,5 +1,5 @@
-// DescribeTopicPartitions (KIP-966): topics with their eligible leader replicas, sorted by name, one page per request. A page
-// has a limited number of partitions. Its cursor says where the next page begins.
+// DescribeTopicPartitions (KIP-966): topics with their eligible leader replicas, sorted by name, one page per request.
+// A page has a limited number of partitions. Its cursor says where the next page begins.
 
 import Basics
 import ClusterImage
@@ -11,18 +11,18 @@ import WireProtocol
 enum DescribeTopicPartitionsHandler {
     private typealias Response = DescribeTopicPartitionsResponse
 
-    static func handle(_ request: DescribeTopicPartitionsRequest, _ call: Call) {
+    static func handle(_ request: DescribeTopicPartitionsRequest, call: Call) {
         let isAll = request.topics.isEmpty
         if let cursor = request.cursor,
             cursor.partitionIndex < 0 || !(isAll || request.topics.contains { $0.name == cursor.topicName })
         {
-            return call.answer(
-                Response { $0.topics = request.topics.map { failed($0.name, .invalidRequest) } })
+            return call.respond(
+                Response { $0.topics = request.topics.map { failed($0.name, code: .invalidRequest) } })
         }
         let names = isAll ? Array(call.shard.view.image.topicIds.keys) : Array(Set(request.topics.map(\.name)))
         let first = request.cursor?.topicName ?? ""
         let wanted = names.filter { $0 >= first }.sorted()
-        var left = max(1, min(call.shard.limits.describedPartitionsMax, Int(request.responsePartitionLimit)))
+        var left = max(1, min(call.shard.limits.maxDescribedPartitions, Int(request.responsePartitionLimit)))
         var response = Response()
         for name in wanted {
             let start = name == first ? request.cursor?.partitionIndex ?? 0 : 0
@@ -32,13 +32,13 @@ enum DescribeTopicPartitionsHandler {
             }
             guard let topic = call.shard.view.topic(name) else {
                 let isLegal = TopicName.validationError(for: name) == nil
-                var entry = failed(name, isLegal ? .unknownTopicOrPartition : .invalidTopicException)
+                var entry = failed(name, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
                 entry.topicAuthorizedOperations = AuthorizedOperations.topic
                 response.topics.append(entry)
                 continue
             }
             let partitions = topic.image.sortedPartitions.filter { $0.index >= start }
-            response.topics.append(describe(topic, partitions.prefix(left), call.shard.view.image))
+            response.topics.append(describe(topic, partitions: partitions.prefix(left), image: call.shard.view.image))
             if partitions.count > left {
                 response.nextCursor = Response.Cursor {
                     $0.topicName = name
@@ -48,10 +48,10 @@ enum DescribeTopicPartitionsHandler {
             }
             left -= partitions.count
         }
-        call.answer(response)
+        call.respond(response)
     }
 
-    private static func failed(_ name: String, _ code: ErrorCode) -> Response.DescribeTopicPartitionsResponseTopic {
+    private static func failed(_ name: String, code: ErrorCode) -> Response.DescribeTopicPartitionsResponseTopic {
         Response.DescribeTopicPartitionsResponseTopic {
             $0.name = name
             $0.errorCode = code
@@ -60,7 +60,7 @@ enum DescribeTopicPartitionsHandler {
     }
 
     private static func describe(
-        _ topic: TopicView, _ partitions: ArraySlice<(index: Int32, image: PartitionImage)>, _ image: ClusterImage
+        _ topic: TopicView, partitions: ArraySlice<(index: Int32, image: PartitionImage)>, image: ClusterImage
     ) -> Response.DescribeTopicPartitionsResponseTopic {
         Response.DescribeTopicPartitionsResponseTopic {
             $0.name = topic.name

@@ -9,22 +9,23 @@ enum ScramUsersHandler {
     private typealias Result = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult
 
     /// Lists users with their mechanisms. A request for users by name gets an error for each that has none.
-    static func describe(_ request: DescribeUserScramCredentialsRequest, _ call: Call) {
+    static func describe(_ request: DescribeUserScramCredentialsRequest, call: Call) {
         let known = Dictionary(grouping: call.shard.view.image.scramCredentials, by: \.name)
         let counts = Dictionary((request.users ?? []).map { ($0.name, 1) }, uniquingKeysWith: +)
         let names = counts.isEmpty ? known.keys.sorted() : counts.keys.sorted()
-        call.answer(
+        call.respond(
             DescribeUserScramCredentialsResponse {
-                $0.results = names.map { result($0, known[$0], isRepeated: counts[$0, default: 0] > 1) }
+                $0.results = names.map { result($0, credentials: known[$0], isRepeated: counts[$0, default: 0] > 1) }
             })
     }
 
-    private static func result(_ name: String, _ credentials: [UserScramCredentialRecord]?, isRepeated: Bool) -> Result {
+    private static func result(_ name: String, credentials: [UserScramCredentialRecord]?, isRepeated: Bool) -> Result {
         Result {
             $0.user = name
             if isRepeated {
                 $0.errorCode = .duplicateResource
-                $0.errorMessage = "Cannot describe SCRAM credentials for the same user twice in a single request: \(name)"
+                $0.errorMessage =
+                    "Cannot describe SCRAM credentials for the same user twice in a single request: \(name)"
             } else if let credentials {
                 $0.credentialInfos = credentials.map { credential in
                     DescribeUserScramCredentialsResponse.CredentialInfo {

@@ -1,5 +1,5 @@
-// Changes of client metrics subscriptions by AlterConfigs (KIP-714). The broker checks the regular expressions in them, since the
-// controller's decisions use none.
+// Changes of client metrics subscriptions by AlterConfigs (KIP-714). The broker checks the regular expressions in them,
+// since the controller's decisions use none.
 
 import Authorization
 import ClusterImage
@@ -9,18 +9,18 @@ import Telemetry
 import WireProtocol
 
 enum SubscriptionChanges {
-    static func handle(_ request: some AlterRequest, _ call: Call) { forward(request, for: call) { call.answer($0) } }
+    static func handle(_ request: some AlterRequest, call: Call) { forward(request, for: call) { call.respond($0) } }
 
-    /// Sends a request to the controller, without the subscriptions that no client could match. `completion` gets the response with
-    /// their errors.
+    /// Sends a request to the controller, without the subscriptions that no client could match. `completion` gets the
+    /// response with their errors.
     static func forward<Request: AlterRequest>(
-        _ request: Request, for call: Call, _ completion: @escaping (Request.Response) -> Void
+        _ request: Request, for call: Call, completion: @escaping (Request.Response) -> Void
     ) {
-        // Without the right, the controller refuses the request.
+        // The controller rejects unauthorized requests.
         let failures = call.access?.mayConfigureNode() ?? true ? request.resources.compactMap(failure) : []
-        guard !failures.isEmpty else { return CertificateChanges.forward(request, for: call, completion) }
+        guard !failures.isEmpty else { return CertificateChanges.forward(request, for: call, completion: completion) }
         var rest = request
-        rest.remove(.clientMetrics, Set(failures.map(\.resource.name)))
+        rest.remove(.clientMetrics, names: Set(failures.map(\.resource.name)))
         guard !rest.resources.isEmpty else { return completion(request.respond(nil, adding: failures)) }
         CertificateChanges.forward(rest, for: call) { completion(request.respond($0, adding: failures)) }
     }
@@ -28,9 +28,11 @@ enum SubscriptionChanges {
     private static func failure(_ resource: some AlteredResource) -> AlterFailure? {
         guard resource.resourceType == ConfigurationResource.Kind.clientMetrics.rawValue else { return nil }
         for setting in resource.configs where setting.name == "match" && !setting.isRemoval {
-            guard let value = setting.value, let problem = TelemetrySubscriptions.problem(withMatch: value) else { continue }
+            guard let value = setting.value, let problem = TelemetrySubscriptions.problem(withMatch: value) else {
+                continue
+            }
             return AlterFailure(
-                resource: ConfigurationResource(.clientMetrics, resource.resourceName), code: .invalidConfig,
+                resource: ConfigurationResource(.clientMetrics, name: resource.resourceName), code: .invalidConfig,
                 text: "Invalid value \(value) for configuration match: \(problem)")
         }
         return nil

@@ -1,5 +1,6 @@
-// What a broker has for AMQP 0-9-1: its listeners, and the way to its `AmqpHost`. The host is made when it is first needed: by a client, by mail
-// of another broker, or by definitions in the metadata. So a broker whose users know nothing of AMQP pays for a socket.
+// The entry point for AMQP 0-9-1: opens the listeners and gives other threads access to `AmqpEngine`. The engine is
+// created on first use (a client, a peer message, or definitions in the metadata), so unused AMQP support costs only a
+// socket.
 
 package import Basics
 import Bytes
@@ -14,133 +15,158 @@ import Operations
 package import Replicas
 package import Shares
 
-/// Any thread may call.
+/// Thread-safe.
 package final class AmqpServer: Sendable {
     let replicas: ReplicaService
     private let queues: Confined<LocalShareGroups>
 
     package init(_ replicas: ReplicaService, queues: Confined<LocalShareGroups>) {
-        (self.replicas, self.queues) = (replicas, queues)
+        self.replicas = replicas
+        self.queues = queues
     }
 
     var node: NodeContext { replicas.node }
 
-    /// Call it inside the loop of the queues. A broker without listeners still serves the queues that it leads.
-    @Sendable package static func equip(_ groups: LocalShareGroups, _ delays: LoopDelays) {
-        if groups.context.node.configuration.isBroker { groups.otherProtocol = HostOnDemand(groups, delays) }
+    /// Installs AMQP support. Call on the queue loop. A broker without AMQP listeners still serves the queues that it
+    /// leads.
+    @Sendable package static func install(_ groups: LocalShareGroups, delays: LoopDelays) {
+        if groups.context.node.configuration.isBroker { groups.queueFrontend = LazyAmqpEngine(groups, delays: delays) }
     }
 
     /// Opens the listeners of `martlet.amqp.listeners`.
-    package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>)
+    package static func start(_ replicas: ReplicaService, listeners: Listeners, queues: Confined<LocalShareGroups>)
         throws(StartFailure)
     {
-        let (server, node) = (AmqpServer(replicas, queues: queues), replicas.node)
+        let server = AmqpServer(replicas, queues: queues)
+        let node = replicas.node
         for listener in node.configuration.amqpListeners {
-            let entrance = Entrance(listener.name, for: .clients, closesIdleConnections: false) { AmqpSession($0, server) }
+            let descriptor = ListenerDescriptor(listener.name, for: .clients, closesIdleConnections: false) {
+                AmqpSession($0, server: server)
+            }
             do throws(StartFailure) {
                 let address = try listeners.open(
-                    entrance, as: .amqp, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
+                    descriptor, as: .amqp, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
                     on: node.network(of: listener.name))
-                node.logger.info("broker", "serving AMQP 0-9-1", [("listener", "\(listener.name.lowercased())://\(address)")])
+                node.logger.info(
+                    "broker", message: "serving AMQP 0-9-1",
+                    fields: [("listener", "\(listener.name.lowercased())://\(address)")])
             } catch {
                 guard !node.configuration.needsAmqpListeners else { throw error }
                 node.logger.info(
-                    "broker", "serving no AMQP: its usual port is taken. Set martlet.amqp.listeners for another",
-                    [("address", "\(listener.host):\(listener.port)")])
+                    "broker",
+                    message: "serving no AMQP: its usual port is taken. Set martlet.amqp.listeners for another",
+                    fields: [("address", "\(listener.host):\(listener.port)")])
             }
         }
     }
 
-    /// Handles a request of the management API. `then` runs on any thread, unless the node stops.
-    package func manage(_ request: ManagementRequest, by caller: ApiUser, then: @escaping @Sendable (ManagementResponse) -> Void) {
-        post { host in
-            ApiCall.serve(request, by: caller, host) { response in
+    /// Handles a request of the management API. `completion` runs on any thread, unless the node stops.
+    package func manage(
+        _ request: ManagementRequest, by caller: ApiUser, completion: @escaping @Sendable (ManagementResponse) -> Void
+    ) {
+        post { engine in
+            ApiCall.serve(request, by: caller, engine: engine) { response in
                 caller.audit?.record(
-                    request.method, .path(request.auditedPath), request: "HTTP", isAllowed: response.status != 401,
+                    request.method, resource: .path(request.auditedPath), request: "HTTP",
+                    isAllowed: response.status != 401,
                     rule: "tags: \(caller.tags.joined(separator: ", "))")
-                then(response)
+                completion(response)
             }
         }
     }
 
-    /// Checks a password for the management API. `then` runs on any thread, and gets nil for a wrong one.
-    package func logIn(
-        _ user: [UInt8], _ password: [UInt8], from peer: String, isLocal: Bool, then: @escaping @Sendable (ApiUser?) -> Void
+    /// Checks a password for the management API. `completion` runs on any thread, and gets nil for a wrong one.
+    package func authenticate(
+        _ user: [UInt8], password: [UInt8], from peer: String, isLocal: Bool,
+        completion: @escaping @Sendable (ApiUser?) -> Void
     ) {
         let accounts = Accounts(replicas)
         let audit = AmqpAudit(
-            log: node.audit, user: Name(user.prefix(255)), source: AuditSource(host: peer, listener: "MANAGEMENT"))
+            log: node.audit, user: ShortString(user.prefix(255)),
+            source: AuditSource(host: peer, listener: "MANAGEMENT"))
         let refuse: @Sendable (String) -> Void = { [node] reason in
             node.logger.warning(
-                "connection", "refused a login at the management API", [("reason", reason)], atMostEvery: .seconds(10))
+                "connection", message: "refused a login at the management API", fields: [("reason", reason)],
+                atMostEvery: .seconds(10))
             audit.recordRefusedLogin(request: "HTTP", reason: reason)
-            then(nil)
+            completion(nil)
         }
         guard user.count <= 255 else { return refuse(Accounts.wrongPassword) }
-        switch accounts.check(.password(user: Name(user), password), principal: .anonymous, isLocal: isLocal) {
-        case .accepted(let name): then(ApiUser(name, accounts, audit: audit))
+        switch accounts.authenticate(
+            .password(user: ShortString(user), password), principal: .anonymous, isLocal: isLocal)
+        {
+        case .accepted(let name): completion(ApiUser(name, accounts: accounts, audit: audit))
         case .refused(let reason): refuse(reason)
-        case .slow(let name, let isRight):
+        case .needsVerification(let name, let verify):
             node.environment.pool.run {
-                if isRight() { then(ApiUser(name, accounts, audit: audit)) } else { refuse(Accounts.wrongPassword) }
+                if verify() {
+                    completion(ApiUser(name, accounts: accounts, audit: audit))
+                } else {
+                    refuse(Accounts.wrongPassword)
+                }
             }
         }
     }
 
     /// Whether `guest` can log in to the node, and whether its password is `guest`.
-    package static func guestStatus(of replicas: ReplicaService) -> (access: GuestAccess, canLogIn: Bool, hasDefaultPassword: Bool)
-    {
+    package static func guestStatus(of replicas: ReplicaService) -> (
+        access: GuestAccess, canLogIn: Bool, hasDefaultPassword: Bool
+    ) {
         let accounts = Accounts(replicas)
         let access = accounts.guestAccess
-        let verdict = accounts.check(.password(user: "guest", Array("guest".utf8)), principal: .anonymous, isLocal: true)
-        if case .accepted = verdict { return (access, true, true) }
+        let result = accounts.authenticate(
+            .password(user: "guest", Array("guest".utf8)), principal: .anonymous, isLocal: true)
+        if case .accepted = result { return (access, true, true) }
         return (access, access != .disabled && accounts.hasGuestAccount, false)
     }
 
-    /// Runs `step` in the loop of the queues. The steps of one thread keep their order.
-    func post(_ step: @escaping @Sendable (AmqpHost) -> Void) {
-        queues.confinement.post { [queues] in (queues.value.otherProtocol as? HostOnDemand).map { step($0.host) } }
+    /// Runs `step` on the queue loop. Calls from one thread run in order.
+    func post(_ step: @escaping @Sendable (AmqpEngine) -> Void) {
+        queues.confinement.post { [queues] in (queues.value.queueFrontend as? LazyAmqpEngine).map { step($0.engine) } }
     }
 }
 
-/// Owner: the loop of the queues.
-private final class HostOnDemand: QueueProtocol {
+/// Creates `AmqpEngine` on first use.
+///
+/// Owner: the queue loop.
+private final class LazyAmqpEngine: QueueFrontend {
     private unowned let groups: LocalShareGroups
     private let delays: LoopDelays
-    private var made: AmqpHost?
+    private var created: AmqpEngine?
 
-    init(_ groups: LocalShareGroups, _ delays: LoopDelays) {
-        (self.groups, self.delays) = (groups, delays)
-        delays.router = { [weak self] batch, id, knownAt, then in
-            guard let self else { return then(.again) }
-            host.delayed.route(batch, of: id, knownAt: knownAt, then: then)
+    init(_ groups: LocalShareGroups, delays: LoopDelays) {
+        self.groups = groups
+        self.delays = delays
+        delays.router = { [weak self] batch, id, knownAt, completion in
+            guard let self else { return completion(.retry) }
+            engine.delayed.route(batch, of: id, knownAt: knownAt, completion: completion)
         }
-        if groups.context.view.image.hasAmqpDefinitions { _ = host }
+        if groups.context.view.image.hasAmqpDefinitions { _ = engine }
     }
 
-    var host: AmqpHost {
-        let host = made ?? AmqpHost(groups, delays)
-        made = host
-        return host
+    var engine: AmqpEngine {
+        let engine = created ?? AmqpEngine(groups, delays: delays)
+        created = engine
+        return engine
     }
 
     func updateView() {
-        if let made { return made.updateView() }
+        if let created { return created.updateView() }
         let view = groups.context.view
         let hasQueues = view.changed.contains { view.topic($0)?.configuration.queue.isDeclared ?? false }
-        if hasQueues || view.changes.groups.contains(where: DefinitionShard.isOne) { _ = host }
+        if hasQueues || view.changes.groups.contains(where: DefinitionShard.isShard) { _ = engine }
     }
 
-    func receive(mail: ByteSlice) -> ByteSlice {
-        // Its generations begin with the epoch of the broker.
-        groups.context.node.brokerEpoch < 0 ? .empty : host.mailroom.receive(mail)
+    func receive(peerMessages mail: ByteSlice) -> ByteSlice {
+        // Peer generations derive from the broker epoch, so the broker must be registered first.
+        groups.context.node.brokerEpoch < 0 ? .empty : engine.peerTransport.receive(mail)
     }
 
-    var sample: AmqpSample? { made?.sample }
+    var sample: AmqpSample? { created?.sample }
 
     func prepareHandover(_ completion: @escaping () -> Void) {
-        if let made { made.leaders.prepareHandover(completion) } else { completion() }
+        if let created { created.leaders.prepareHandover(completion) } else { completion() }
     }
 
-    func close() { made?.close() }
+    func close() { created?.close() }
 }

@@ -1,8 +1,9 @@
-// AMQP 0-9-1 on a connection: frames, the handshake and heartbeats. Whole commands go to `AmqpHost`, which says what to send.
+// The socket side of an AMQP 0-9-1 connection: framing, the handshake and heartbeats. Complete commands go to
+// `AmqpEngine`, which returns the frames to send.
 //
-// The connection reads nothing while too many of its commands are not handled, or while the host has no memory for its messages.
+// Reading pauses while too many commands are unhandled or the engine has blocked the connection.
 //
-// Owner: the loop of its connection.
+// Owner: the connection's event loop.
 
 import Basics
 import Bytes
@@ -14,60 +15,65 @@ import Metadata
 
 final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
-    /// Time for the client to agree that the connection is closed, and to read what is left.
+    /// Time for the client to send close-ok and read the remaining output.
     private static let closeTimeout = Duration.seconds(3)
-    /// Bytes of commands that are not handled. One queue needs a batch in flight and the next one; several ones need more to fill theirs.
-    private static let unhandledMax = (usual: 448 << 10, spread: 1 << 20)
-    /// The host learns of sent bytes in steps of this size.
-    private static let sentStep = 64 << 10
+    /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
+    /// fill their batches.
+    private static let maxUnhandledBytes = (usual: 448 << 10, spread: 1 << 20)
+    /// Sent bytes are reported to the engine once this many have accumulated.
+    private static let sentReportBytes = 64 << 10
 
     private enum State {
-        /// Has these bytes of the protocol header.
-        case beginning([UInt8])
+        /// Holds the protocol header bytes received so far.
+        case awaitingHeader([UInt8])
         case handshake
         case open
         /// The broker has sent connection.close, and drops all but the response.
         case closing
         /// Drops all bytes.
-        case over
+        case closed
     }
 
     private let connection: Connection
     private let server: AmqpServer
     let transport: any Transport
-    private var state = State.beginning([])
+    private var state = State.awaitingHeader([])
     private var handshake: Handshake
-    private var frames = FrameReader(frameMax: Handshake.frameMin)
+    private var frames = FrameReader(maxFrame: Handshake.minFrame)
     private var assembler = CommandAssembler()
-    /// Bytes of commands that the host has and has not handled. The loop counts them.
-    private var unhandledCount = 0
-    /// Bytes of incomplete commands that the connection knows of.
-    private var expectedCount = 0
-    /// Bytes from the host that it has not been told are sent.
-    private var unreportedCount = 0
+    /// Command bytes that the engine has not handled yet. They count against the loop's request memory.
+    private var unhandledBytes = 0
+    /// Bytes of incomplete commands, as last reported to the connection.
+    private var expectedBytes = 0
+    /// Output bytes not yet reported to the engine as sent.
+    private var unreportedBytes = 0
     private var isBlocked = false
-    private var isSpread = false
-    /// For the end of the handshake, the next heartbeat, or the end of the connection.
+    private var targetsMultipleQueues = false
+    /// The handshake timeout, next heartbeat or close timeout, depending on the state.
     private var timer: TimerToken?
     private var hasSent = false
-    /// Halves of the heartbeat interval in which nothing was received.
+    /// Consecutive half heartbeat intervals without input.
     private var silentCount = 0
 
-    init(_ connection: Connection, _ server: AmqpServer) {
-        (self.connection, self.server, transport) = (connection, server, connection.transport)
+    init(_ connection: Connection, server: AmqpServer) {
+        self.connection = connection
+        self.server = server
+        transport = connection.transport
         let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
         handshake = Handshake(Accounts(server.replicas), auditLog: server.node.audit, source: source)
         setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("its AMQP handshake took too long") }
     }
 
-    var principal: Principal { handshake.terms.user.isEmpty ? .anonymous : Principal(user: handshake.terms.user.description) }
+    var principal: Principal {
+        handshake.parameters.user.isEmpty ? .anonymous : Principal(user: handshake.parameters.user.description)
+    }
     var software: ClientSoftware? { handshake.software }
     private var loop: any EventLoop { connection.owner.loop }
 
     // MARK: Receiving
 
     func receiveTarget() -> ReceiveTarget? {
-        connection.memory.hasRoom || expectedCount > 0 ? nil : connection.smallReceiveTarget()
+        connection.memory.hasCapacity || expectedBytes > 0 ? nil : connection.smallReceiveTarget()
     }
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
@@ -76,7 +82,7 @@ final class AmqpSession: Session {
         var rest = bytes
         readProtocolHeader(&rest)
         readFrames(&rest)
-        // The client's response to an error lies behind whatever it was sending.
+        // The client's close-ok follows whatever it was already sending.
         if case .closing = state { readFrames(&rest) }
     }
 
@@ -86,10 +92,10 @@ final class AmqpSession: Session {
             while readsFrames, let frame = try frames.next(from: &rest) {
                 if let command = try handle(frame) { commands.append(command) }
             }
-            pass(commands)
+            forward(commands)
         } catch {
-            pass(commands)
-            // Where the next frame begins is not known any more.
+            forward(commands)
+            // After a frame error the frame boundaries are lost, so close-ok cannot be read.
             fail(error, awaitsResponse: error.code != .frameError)
         }
     }
@@ -97,74 +103,90 @@ final class AmqpSession: Session {
     private var readsFrames: Bool {
         switch state {
         case .handshake, .open, .closing: true
-        case .beginning, .over: false
+        case .awaitingHeader, .closed: false
         }
     }
 
     private func readProtocolHeader(_ bytes: inout ByteSlice) {
-        guard case .beginning(let first) = state else { return }
+        guard case .awaitingHeader(let first) = state else { return }
         let header = first + bytes.prefix(Frame.protocolHeader.count - first.count).array
         bytes = bytes.dropFirst(header.count - first.count)
-        guard header.count == Frame.protocolHeader.count else { return state = .beginning(header) }
+        guard header.count == Frame.protocolHeader.count else {
+            state = .awaitingHeader(header)
+            return
+        }
         guard header == Frame.protocolHeader.array else {
             log("a client of the AMQP listener speaks another protocol; expected AMQP 0-9-1 without TLS")
             send([.bytes(Frame.protocolHeader)])
             return closeAfterSending()
         }
         state = .handshake
-        send([.bytes(Handshake.start(cluster: server.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))])
+        send([
+            .bytes(
+                Handshake.start(
+                    cluster: server.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))
+        ])
     }
 
-    /// Returns a command for the host.
+    /// Returns the command that the frame completes, if the engine must handle it.
     private func handle(_ frame: Frame) throws(AmqpError) -> Command? {
         if case .closing = state {
-            guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else { return nil }
+            guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else {
+                return nil
+            }
             if case .close = method.kind { send([.bytes(Frame.method(method.responseId, on: 0))]) }
-            if method.id == MethodId(10, 50) || method.id == MethodId(10, 51) { closeAfterSending() }
+            if method.id == MethodId(10, methodId: 50) || method.id == MethodId(10, methodId: 51) {
+                closeAfterSending()
+            }
             return nil
         }
         guard handshake.isComplete || frame.channel == 0 && frame.kind != .contentHeader else {
-            throw AmqpError(.unexpectedFrame, "a frame for a channel before the connection is open")
+            throw AmqpError(.unexpectedFrame, explanation: "a frame for a channel before the connection is open")
         }
         guard let command = try assembler.add(frame) else { return nil }
         guard case .handshake = state else { return command }
         switch try handshake.handle(command) {
         case .send(let response):
             if handshake.isComplete, server.node.sessionEnd <= loop.now {
-                throw AmqpError(.connectionForced, "this broker is out of contact with the cluster: connect to another one")
+                throw AmqpError(
+                    .connectionForced,
+                    explanation: "this broker is out of contact with the cluster: connect to another one")
             }
             send([.bytes(response)])
-        case .check(let claim): check(claim)
+        case .authenticate(let credentials): authenticate(credentials)
         case .nothing: break
         }
-        frames.frameMax = handshake.terms.frameMax
+        frames.maxFrame = handshake.parameters.maxFrame
         if handshake.isComplete, case .handshake = state { open() }
         return nil
     }
 
-    private func check(_ claim: Accounts.Claim?) {
-        guard let claim else { return refuse("expected the mechanism PLAIN, AMQPLAIN or EXTERNAL, with a response of its form") }
+    private func authenticate(_ credentials: Accounts.ClientCredentials?) {
+        guard let credentials else {
+            return refuse("expected the mechanism PLAIN, AMQPLAIN or EXTERNAL, with a response of its form")
+        }
         let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
-        switch Accounts(server.replicas).check(claim, principal: transport.principal, isLocal: isLocal) {
-        case .accepted(let user): send([.bytes(handshake.logIn(user))])
+        switch Accounts(server.replicas).authenticate(credentials, principal: transport.principal, isLocal: isLocal) {
+        case .accepted(let user): send([.bytes(handshake.completeAuthentication(user))])
         case .refused(let reason): refuse(reason)
-        case .slow(let user, let isRight):
+        case .needsVerification(let user, let verify):
             let session = Confined(self, to: loop)
             server.node.environment.pool.run {
-                let isAccepted = isRight()
+                let isAccepted = verify()
                 session.confinement.post {
                     guard case .handshake = session.value.state else { return }
                     guard isAccepted else { return session.value.refuse(Accounts.wrongPassword) }
-                    session.value.send([.bytes(session.value.handshake.logIn(user))])
+                    session.value.send([.bytes(session.value.handshake.completeAuthentication(user))])
                 }
             }
         }
     }
 
-    /// The delay slows down who guesses passwords.
+    /// Fails authentication after a delay that slows down password guessing.
     private func refuse(_ reason: String) {
-        let (error, delay) = (handshake.refuse(reason), server.node.configuration.int("connection.failed.authentication.delay.ms"))
-        state = .over
+        let error = handshake.refuse(reason)
+        let delay = server.node.configuration.int("connection.failed.authentication.delay.ms")
+        state = .closed
         setTimer(.milliseconds(delay)) { session in
             session.state = .handshake
             session.fail(error)
@@ -173,33 +195,39 @@ final class AmqpSession: Session {
 
     private func open() {
         state = .open
-        var terms = handshake.terms
-        terms.origin = ClientOrigin(
-            peer: transport.remoteAddress, own: transport.localAddress, isEncrypted: connection.listener.name != "AMQP",
+        var parameters = handshake.parameters
+        parameters.origin = ClientOrigin(
+            peer: transport.remoteAddress, local: transport.localAddress,
+            isEncrypted: connection.listener.name != "AMQP",
             mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
             properties: handshake.properties,
             time: server.node.wallClock)
-        let (id, session) = (connection.number, Confined(self, to: loop))
-        server.post { [terms] host in
-            host.add(AmqpClient(id: id, terms, host) { output in session.confinement.post { session.value.take(output) } })
+        let id = connection.number
+        let session = Confined(self, to: loop)
+        server.post { [parameters] engine in
+            engine.add(
+                AmqpConnectionState(id: id, parameters: parameters, engine: engine) { output in
+                    session.confinement.post { session.value.handleOutput(output) }
+                })
         }
         scheduleHeartbeat()
     }
 
-    private func tellHost(_ step: @escaping @Sendable (AmqpClient) -> Void) {
+    private func postToEngine(_ step: @escaping @Sendable (AmqpConnectionState) -> Void) {
         let id = connection.number
         server.post { $0.client(id).map(step) }
     }
 
-    /// Gives the host the commands that have arrived, and tells the connection of those that have begun to.
-    private func pass(_ commands: [Command]) {
+    /// Forwards complete commands to the engine and reserves memory for partial ones.
+    private func forward(_ commands: [Command]) {
         guard !connection.isClosed else { return }
         let byteCount = commands.reduce(0) { $0 + $1.byteCount }
-        // A message that is not read for now keeps no room from others.
-        let expected = readsFrames && !isBlocked ? max(assembler.awaitedCount, frames.awaitedCount) : 0
-        if !commands.isEmpty { tellHost { $0.receive(commands) } }
-        if byteCount > 0 || expected != expectedCount {
-            (unhandledCount, expectedCount) = (unhandledCount + byteCount, expected)
+        // A blocked connection must not reserve memory that others could use.
+        let expected = readsFrames && !isBlocked ? max(assembler.expectedBytes, frames.expectedBytes) : 0
+        if !commands.isEmpty { postToEngine { $0.receive(commands) } }
+        if byteCount > 0 || expected != expectedBytes {
+            unhandledBytes += byteCount
+            expectedBytes = expected
             connection.hold(byteCount)
             if expected > 0 { _ = connection.expect(expected) }
             connection.memory.release(0)
@@ -209,96 +237,112 @@ final class AmqpSession: Session {
 
     func resume() {
         connection.admitPartial()
-        let limit = isSpread ? AmqpSession.unhandledMax.spread : AmqpSession.unhandledMax.usual
-        connection.adjustReading(canTakeMore: unhandledCount < limit && !isBlocked, isIdle: unhandledCount == 0)
+        let limit = targetsMultipleQueues ? AmqpSession.maxUnhandledBytes.spread : AmqpSession.maxUnhandledBytes.usual
+        connection.adjustReading(canTakeMore: unhandledBytes < limit && !isBlocked, isIdle: unhandledBytes == 0)
     }
 
     // MARK: Sending
 
-    private func take(_ output: ClientOutput) {
+    private func handleOutput(_ output: ClientOutput) {
         guard case .open = state else { return }
-        (unhandledCount, isBlocked, isSpread) = (unhandledCount - output.handledCount, output.isBlocked, output.isSpread)
-        connection.memory.release(output.handledCount)
-        unreportedCount += output.pieces.reduce(0) { $0 + $1.count }
-        send(output.pieces)
+        unhandledBytes -= output.handledBytes
+        isBlocked = output.isBlocked
+        targetsMultipleQueues = output.targetsMultipleQueues
+        connection.memory.release(output.handledBytes)
+        unreportedBytes += output.chunks.reduce(0) { $0 + $1.count }
+        send(output.chunks)
         switch output.end {
         case .closed: closeAfterSending()
         case .failed(let error): fail(error)
         case nil: sent()
         }
-        pass([])
+        forward([])
     }
 
-    private func send(_ pieces: [Outgoing]) {
-        guard !pieces.isEmpty, !connection.isClosed else { return }
-        connection.countSent(pieces.reduce(0) { $0 + $1.count }, at: loop.now)
+    private func send(_ chunks: [Outgoing]) {
+        guard !chunks.isEmpty, !connection.isClosed else { return }
+        connection.countSent(chunks.reduce(0) { $0 + $1.count }, at: loop.now)
         hasSent = true
-        transport.send(pieces)
+        transport.send(chunks)
     }
 
     func sent() {
-        let count = unreportedCount - transport.unsentCount
-        guard count >= AmqpSession.sentStep, case .open = state else { return }
+        let count = unreportedBytes - transport.unsentCount
+        guard count >= AmqpSession.sentReportBytes, case .open = state else { return }
         connection.countProgress(at: loop.now)
-        unreportedCount -= count
-        tellHost { $0.countSent(count) }
+        unreportedBytes -= count
+        postToEngine { $0.countSent(count) }
     }
 
-    // MARK: Time
+    // MARK: Timers
 
-    private func setTimer(_ delay: Duration?, _ action: @escaping (AmqpSession) -> Void = { _ in }) {
+    private func setTimer(_ delay: Duration?, action: @escaping (AmqpSession) -> Void = { _ in }) {
         if let timer { loop.cancel(timer) }
-        guard let delay, !connection.isClosed else { return timer = nil }
+        guard let delay, !connection.isClosed else {
+            timer = nil
+            return
+        }
         timer = loop.schedule(at: loop.now + delay) { [weak self] in self.map(action) }
     }
 
-    /// Sends a heartbeat in each half of the interval in which nothing else was sent, and ends a connection that was silent for two.
+    /// Sends a heartbeat in each half interval without other output. Closes the connection after two intervals without
+    /// input.
     private func scheduleHeartbeat() {
         hasSent = false
         setTimer(handshake.heartbeat > .zero ? handshake.heartbeat / 2 : nil) { session in
-            // What the broker does not read is no silence of the client.
+            // Don't count missed heartbeats while backpressure has paused reads.
             if session.connection.isReading { session.silentCount += 1 }
-            guard session.silentCount <= 4 else { return session.connection.close("the AMQP client has sent no heartbeats") }
+            guard session.silentCount <= 4 else {
+                return session.connection.close("the AMQP client has sent no heartbeats")
+            }
             if !session.hasSent, session.transport.unsentCount == 0 { session.send([.bytes(Frame.heartbeat)]) }
             session.scheduleHeartbeat()
         }
     }
 
-    // MARK: End
+    // MARK: Closing
 
-    private func log(_ text: String, _ pairs: [(String, String)] = []) {
+    private func log(_ text: String, pairs: [(String, String)] = []) {
         connection.owner.logger.warning(
-            "connection", text, [("peer", "\(transport.remoteAddress)")] + pairs, atMostEvery: .seconds(10))
+            "connection", message: text, fields: [("peer", "\(transport.remoteAddress)")] + pairs,
+            atMostEvery: .seconds(10))
     }
 
     private func fail(_ error: AmqpError, awaitsResponse: Bool = true) {
         if case .closing = state { return closeAfterSending() }
         guard readsFrames else { return }
-        log("closed an AMQP connection", [("reason", handshake.loginProblem ?? error.text)])
-        if handshake.takesErrors { send([.bytes(Frame.close(error, on: 0))]) }
-        guard handshake.takesErrors, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
-        leaveHost(.closing)
-        (isBlocked, assembler) = (false, CommandAssembler())
-        connection.memory.release(exchange(&unhandledCount, with: 0))
-        pass([])
+        log("closed an AMQP connection", pairs: [("reason", handshake.refusalReason ?? error.text)])
+        if handshake.acceptsClose { send([.bytes(Frame.close(error, on: 0))]) }
+        guard handshake.acceptsClose, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
+        detachFromEngine(.closing)
+        isBlocked = false
+        assembler = CommandAssembler()
+        connection.memory.release(exchange(&unhandledBytes, with: 0))
+        forward([])
     }
 
     private func closeAfterSending() {
         guard !connection.isClosed else { return }
-        leaveHost(.over)
+        detachFromEngine(.closed)
         transport.closeAfterSending()
     }
 
-    private func leaveHost(_ next: State) {
-        if case .open = state { tellHost { $0.end() } }
+    private func detachFromEngine(_ next: State) {
+        if case .open = state { postToEngine { $0.end() } }
         state = next
-        setTimer(AmqpSession.closeTimeout) { $0.connection.close("the AMQP client has not finished closing it in time") }
+        setTimer(AmqpSession.closeTimeout) {
+            $0.connection.close("the AMQP client has not finished closing it in time")
+        }
     }
 
     func drain() {
         if case .open = state {
             send([
-                .bytes(Frame.close(AmqpError(.connectionForced, "broker forced connection closure with reason 'shutdown'"), on: 0))
+                .bytes(
+                    Frame.close(
+                        AmqpError(
+                            .connectionForced, explanation: "broker forced connection closure with reason 'shutdown'"),
+                        on: 0))
             ])
         }
         closeAfterSending()
@@ -307,7 +351,7 @@ final class AmqpSession: Session {
     func closed(_ reason: CloseReason) { connection.end() }
 
     func end() {
-        leaveHost(.over)
-        connection.memory.release(exchange(&unhandledCount, with: 0))
+        detachFromEngine(.closed)
+        connection.memory.release(exchange(&unhandledBytes, with: 0))
     }
 }

@@ -1,4 +1,4 @@
-// What the two requests that alter configurations have in common: all settings of a resource at once, or single ones.
+// Protocols that let AlterConfigs and IncrementalAlterConfigs share their handling code.
 
 package import WireProtocol
 
@@ -15,16 +15,19 @@ package protocol AlteredResource {
     var configs: [Setting] { get }
 }
 
-/// The result for one resource: what became of its new settings, or its description.
-package protocol ConfigResult: ExplainedResult {
+/// The per-resource result of altering or describing a configuration.
+package protocol ConfigResult: ResultWithErrorMessage {
     var resourceType: Int8 { get set }
     var resourceName: String { get set }
 }
 
 extension ConfigResult {
-    package init(_ type: Int8, _ name: String, _ code: ErrorCode, _ message: String?) {
+    package init(_ type: Int8, name: String, code: ErrorCode, message: String?) {
         self.init()
-        (resourceType, resourceName, errorCode, errorMessage) = (type, name, code, message)
+        resourceType = type
+        resourceName = name
+        errorCode = code
+        errorMessage = message
     }
 }
 

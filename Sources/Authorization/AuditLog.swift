@@ -1,5 +1,5 @@
-// Who did what to which resource, allowed or refused: one JSON object a line. Names are quoted, and no line has passwords, tokens or
-// the content of requests.
+// Logs authorization decisions as one JSON object per line. Names are escaped, and entries never contain passwords,
+// tokens or request payloads.
 
 package import Access
 package import Basics
@@ -7,7 +7,7 @@ package import Environment
 import Synchronization
 package import WireProtocol
 
-/// The request that asks for a right.
+/// Identifies the request being authorized.
 package struct RequestSource: Sendable {
     package var api: ApiKey
     package var correlationId: Int32
@@ -15,14 +15,14 @@ package struct RequestSource: Sendable {
     package var listener: String
 }
 
-/// A right that a request has asked for.
+/// An authorization check and its result.
 package struct AccessEvent: Sendable {
     package var source: RequestSource
     package var principal: Principal
     package var host: String
     package var operation: AccessOperation
     package var resource: Resource
-    package var verdict: Verdict
+    package var decision: AclDecision
 }
 
 /// One line of the audit log, for any protocol.
@@ -53,8 +53,8 @@ package struct AuditEntry: Sendable {
     init(_ event: AccessEvent) {
         self.init(
             principal: event.principal, operation: event.operation.name, resourceType: event.resource.type.name,
-            resource: event.resource.name, isAllowed: event.verdict.isAllowed)
-        rule = event.verdict.reason
+            resource: event.resource.name, isAllowed: event.decision.isAllowed)
+        rule = event.decision.reason
         request = event.source.api.description
         correlationId = event.source.correlationId
         host = event.host
@@ -63,10 +63,10 @@ package struct AuditEntry: Sendable {
     }
 }
 
-/// Any thread may call.
+/// Writes audit entries and suppresses duplicates. Thread-safe.
 package final class AuditLog: Sendable {
-    /// Entries with the same subject count as repetitions.
-    private struct Subject: Hashable {
+    /// Entries with the same key are duplicates.
+    private struct DeduplicationKey: Hashable {
         var principal: Principal
         var action: [String]
         var isAllowed: Bool
@@ -80,21 +80,21 @@ package final class AuditLog: Sendable {
         }
     }
 
-    private struct Repeated {
+    private struct SuppressionWindow {
         var since: Instant
-        var leftOut = 0
+        var suppressedCount = 0
     }
 
-    /// Equal events are written once in this time, with the number of those that were left out.
+    /// Duplicate events are logged once per interval, with the number that were suppressed.
     private static let interval: Duration = .seconds(10)
-    /// Events that are remembered to find equal ones.
-    private static let subjectsMax = 10_000
+    /// The maximum number of events tracked for deduplication.
+    private static let maxTrackedEvents = 10_000
 
     /// Whether `martlet.audit.log` is set. Otherwise only refusals are recorded.
     package let isConfigured: Bool
     private let clock: any Clock
     private let write: @Sendable (_ line: String) -> Void
-    private let seen = Mutex([Subject: Repeated]())
+    private let seen = Mutex([DeduplicationKey: SuppressionWindow]())
 
     package init(isConfigured: Bool, clock: any Clock, write: @escaping @Sendable (_ line: String) -> Void) {
         self.isConfigured = isConfigured
@@ -103,40 +103,44 @@ package final class AuditLog: Sendable {
     }
 
     package func record(_ event: AccessEvent) {
-        if isConfigured || !event.verdict.isAllowed { record(AuditEntry(event)) }
+        if isConfigured || !event.decision.isAllowed { record(AuditEntry(event)) }
     }
 
     package func record(_ entry: AuditEntry) {
         guard isConfigured || !entry.isAllowed else { return }
-        let subject = Subject(entry)
+        let key = DeduplicationKey(entry)
         let now = clock.now
-        let leftOut: Int? = seen.withLock { seen in
-            if let known = seen[subject], now - known.since < AuditLog.interval {
-                seen[subject]?.leftOut += 1
+        let suppressedCount: Int? = seen.withLock { seen in
+            if let known = seen[key], now - known.since < AuditLog.interval {
+                seen[key]?.suppressedCount += 1
                 return nil
             }
-            if seen.count >= AuditLog.subjectsMax { seen = seen.filter { now - $0.value.since < AuditLog.interval } }
-            // So many different events within seconds are no reason to hold more of them.
-            if seen.count >= AuditLog.subjectsMax { seen = [:] }
-            return seen.updateValue(Repeated(since: now), forKey: subject)?.leftOut ?? 0
+            if seen.count >= AuditLog.maxTrackedEvents {
+                seen = seen.filter { now - $0.value.since < AuditLog.interval }
+            }
+            // Still full of recent events: clear the table to bound memory.
+            if seen.count >= AuditLog.maxTrackedEvents { seen = [:] }
+            return seen.updateValue(SuppressionWindow(since: now), forKey: key)?.suppressedCount ?? 0
         }
-        if let leftOut { write(AuditLog.line(entry, clock.wallClock, leftOut: leftOut)) }
+        if let suppressedCount { write(AuditLog.line(entry, time: clock.wallClock, suppressedCount: suppressedCount)) }
     }
 
-    private static func line(_ entry: AuditEntry, _ time: Timestamp, leftOut: Int) -> String {
+    private static func line(_ entry: AuditEntry, time: Timestamp, suppressedCount: Int) -> String {
         var fields: [(String, String)] = [
             ("time", quoted(TimeExpression.text(time))), ("allowed", "\(entry.isAllowed)"),
-            ("principal", quoted("\(entry.principal)")), ("host", quoted(entry.host)), ("operation", quoted(entry.operation)),
-            ("resource_type", quoted(entry.resourceType)), ("resource", quoted(entry.resource)), ("rule", quoted(entry.rule)),
+            ("principal", quoted("\(entry.principal)")), ("host", quoted(entry.host)),
+            ("operation", quoted(entry.operation)),
+            ("resource_type", quoted(entry.resourceType)), ("resource", quoted(entry.resource)),
+            ("rule", quoted(entry.rule)),
             ("request", quoted(entry.request)), ("correlation_id", "\(entry.correlationId)"),
             ("client_id", quoted(entry.clientId)), ("listener", quoted(entry.listener)),
         ]
         if let virtualHost = entry.virtualHost { fields.append(("vhost", quoted(virtualHost))) }
-        if leftOut > 0 { fields.append(("left_out", "\(leftOut)")) }
+        if suppressedCount > 0 { fields.append(("left_out", "\(suppressedCount)")) }
         return "{" + fields.map { "\"\($0.0)\":\($0.1)" }.joined(separator: ",") + "}\n"
     }
 
-    /// `text` as a string of JSON in ASCII, so that no terminal takes any of it for a command.
+    /// Returns `text` as an ASCII-only JSON string, so it cannot inject terminal control sequences.
     private static func quoted(_ text: String) -> String {
         var quoted = "\""
         for unit in text.utf16 {

@@ -1,41 +1,46 @@
-// The rights for which a handler asks by itself, since only it knows that they are needed. The audit log gets each question, unless its
-// comment says otherwise.
+// Permission checks that request handlers make directly, because only the handler knows when they apply. Each check is
+// audited unless noted otherwise.
 
 import Access
 
 extension ClientAccess {
-    /// The audit log gets nothing: the controller makes the decision that counts.
+    /// Not audited, because the controller makes the authoritative decision.
     package func mayDelete(topic: String) -> Bool {
-        allows(.delete, .cluster, isListing: true) || allows(.delete, .topic, topic, isListing: true)
+        allows(.delete, resource: .cluster, isListing: true)
+            || allows(.delete, type: .topic, name: topic, isListing: true)
     }
 
-    /// Whether the client has the permission that brokers need. The audit log gets nothing.
-    package var mayActAsBroker: Bool { allows(.clusterAction, .cluster, isListing: true) }
+    /// Whether the client has CLUSTER_ACTION. Not audited.
+    package var mayActAsBroker: Bool { allows(.clusterAction, resource: .cluster, isListing: true) }
 
     // MARK: Records
 
-    /// Whether the client has the right of the nodes of the cluster.
-    package func isNode() -> Bool { allows(.clusterAction, .cluster) }
+    /// Whether the client has CLUSTER_ACTION, the permission of brokers and controllers.
+    package func isNode() -> Bool { allows(.clusterAction, resource: .cluster) }
 
-    /// Whether the client may fetch from a topic; a follower needs the right of a node.
-    package func mayFetch(from topic: String, isFollower: Bool) -> Bool { isFollower ? isNode() : allows(.read, .topic, topic) }
+    /// Whether the client may fetch from a topic. A follower needs CLUSTER_ACTION.
+    package func mayFetch(from topic: String, isFollower: Bool) -> Bool {
+        isFollower ? isNode() : allows(.read, type: .topic, name: topic)
+    }
 
-    /// Whether the client was allowed to read the topic before, by the same rules. The audit log gets nothing.
-    package func wasAllowedToFetch(from topic: String) -> Bool { hasAllowed(.read, .topic, topic) }
+    /// Whether READ on the topic is cached as allowed under the current ACLs. Not audited.
+    package func wasAllowedToFetch(from topic: String) -> Bool { hasAllowed(.read, type: .topic, name: topic) }
 
-    /// Whether the client was allowed to write to the topic before, by the same rules. The audit log gets nothing.
-    package func wasAllowedToProduce(to topic: String) -> Bool { hasAllowed(.write, .topic, topic) }
+    /// Whether WRITE on the topic is cached as allowed under the current ACLs. Not audited.
+    package func wasAllowedToProduce(to topic: String) -> Bool { hasAllowed(.write, type: .topic, name: topic) }
 
-    package func mayCancelDelayedRecords(of topic: String) -> Bool { allows(.delete, .topic, topic) }
+    package func mayCancelDelayedRecords(of topic: String) -> Bool { allows(.delete, type: .topic, name: topic) }
 
     // MARK: Administration
 
-    /// Whether the client may change settings of nodes: certificates, levels of loggers, and subscriptions to the metrics of clients.
-    package func mayConfigureNode() -> Bool { allows(.alterConfigs, .cluster) }
+    /// Whether the client may change node settings: certificates, log levels and client metrics subscriptions.
+    package func mayConfigureNode() -> Bool { allows(.alterConfigs, resource: .cluster) }
 
-    package func mayCloseConnections() -> Bool { allows(.alter, .cluster) }
+    package func mayCloseConnections() -> Bool { allows(.alter, resource: .cluster) }
 
-    /// Whether the client may make changes by the management API of AMQP. The audit log gets nothing of a request that only reads
-    /// (`isListing`).
-    package func mayManageAmqp(isListing: Bool) -> Bool { allows(.alterConfigs, .cluster, isListing: isListing) }
+    /// Whether the client may make changes through the AMQP management API. Read-only requests (`isListing`) are not
+    /// audited.
+    package func mayManageAmqp(isListing: Bool) -> Bool {
+        allows(.alterConfigs, resource: .cluster, isListing: isListing)
+    }
 }

@@ -1,7 +1,8 @@
-// What one client may do. The connection of the client has it, or the request that a broker has forwarded.
+// Authorizes one client's operations against the ACLs and caches the allowed ones. Owned by the client's connection, or
+// by a request that a broker forwarded.
 //
-// Handlers ask by `GuardedRequest`, or the questions of ClientAccess+Questions.swift. Groups, which find topics after the request, get the
-// `subject` of their member.
+// Most checks go through `GuardedRequest`; some handlers call methods such as `mayFetch` directly. Group coordinators,
+// which resolve topics after the request has completed, keep the member's `subject`.
 
 package import Access
 package import Basics
@@ -9,33 +10,33 @@ package import ClusterImage
 package import WireProtocol
 
 package final class ClientAccess {
-    private struct Question: Hashable {
+    private struct CacheKey: Hashable {
         var operation: AccessOperation
         var resource: Resource
     }
 
-    /// The connection forgets its answers when it has so many.
-    private static let rememberedMax = 1000
+    /// The cache is cleared when it reaches this size.
+    private static let maxCachedGrants = 1000
 
     package let principal: Principal
     private let host: String
     private let address: HostAddress?
     private let audit: ((AccessEvent) -> Void)?
-    /// The request that asks now.
+    /// The request currently being authorized.
     package private(set) var source: RequestSource?
     private var authorizer: Authorizer
     private(set) var image: ClusterImage
     /// The end offset of `image`.
     package private(set) var endOffset: Offset
-    /// Whether the broker makes a topic that a Metadata request names and that does not exist.
+    /// Whether Metadata requests auto-create missing topics.
     let createsTopics: Bool
-    /// What was allowed before, by the same rules.
-    private var allowed: Set<Question> = []
-    /// The last of them: most clients ask for the same right again and again.
-    private var lastAllowed: Question?
+    /// Operations already allowed under the current ACLs.
+    private var allowed: Set<CacheKey> = []
+    /// The most recent cache hit. Most clients repeat the same operation.
+    private var lastAllowed: CacheKey?
 
     package init(
-        _ principal: Principal, host: String, _ policy: AccessPolicy, _ image: ClusterImage, createsTopics: Bool = false,
+        _ principal: Principal, host: String, policy: AccessPolicy, image: ClusterImage, createsTopics: Bool = false,
         audit: ((AccessEvent) -> Void)? = nil
     ) {
         self.principal = principal
@@ -45,13 +46,13 @@ package final class ClientAccess {
         self.image = image
         endOffset = image.endOffset
         self.createsTopics = createsTopics
-        authorizer = Authorizer(image.accessRules, policy)
+        authorizer = Authorizer(image.accessRules, policy: policy)
     }
 
-    /// The client, for those who decide later and by newer rules.
-    package var subject: AccessSubject { AccessSubject(principal, address, authorizer.policy) }
+    /// The client's identity, for later checks against newer ACLs.
+    package var subject: AccessSubject { AccessSubject(principal, address: address, policy: authorizer.policy) }
 
-    /// Decides by the rules of `image` from now on.
+    /// Switches to the ACLs of `image`, clearing the cache if they changed.
     package func update(_ image: ClusterImage) {
         guard image.endOffset != endOffset else { return }
         self.image = image
@@ -62,7 +63,8 @@ package final class ClientAccess {
         lastAllowed = nil
     }
 
-    /// Begins a request. Most have the client id of the last one, whose text is not stored again.
+    /// Records the current request for auditing. Avoids storing the strings again when they are unchanged, as they
+    /// usually are.
     package func begin(_ api: ApiKey, correlationId: Int32, clientId: String?, listener: String) {
         guard source?.clientId == clientId, source?.listener == listener else {
             source = RequestSource(api: api, correlationId: correlationId, clientId: clientId, listener: listener)
@@ -72,62 +74,64 @@ package final class ClientAccess {
         source?.correlationId = correlationId
     }
 
-    /// Whether the client may do `operation`. The audit log gets refusals and the first of equal permissions, but nothing of a
-    /// request that lists what the client may see (`isListing`). With `hasAlternative` it gets no refusal: another right may
-    /// still allow the request.
+    /// Whether the client may perform `operation`. Denials and uncached grants are audited.
+    ///
+    /// `isListing` disables auditing, for filtering a list down to visible resources. `hasAlternative` disables
+    /// auditing of a denial, because another permission may still allow the request.
     func allows(
-        _ operation: AccessOperation, _ resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
+        _ operation: AccessOperation, resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
     ) -> Bool {
-        let question = Question(operation: operation, resource: resource)
-        if remembers(question) { return true }
-        let verdict = authorizer.decide(principal, from: address, operation, resource)
-        if verdict.isAllowed, !isListing {
-            if allowed.count >= ClientAccess.rememberedMax { allowed = [] }
-            allowed.insert(question)
+        let key = CacheKey(operation: operation, resource: resource)
+        if isCached(key) { return true }
+        let decision = authorizer.decide(principal, from: address, operation: operation, resource: resource)
+        if decision.isAllowed, !isListing {
+            if allowed.count >= ClientAccess.maxCachedGrants { allowed = [] }
+            allowed.insert(key)
         }
-        if !isListing, verdict.isAllowed || !hasAlternative, let source {
+        if !isListing, decision.isAllowed || !hasAlternative, let source {
             audit?(
                 AccessEvent(
-                    source: source, principal: principal, host: host, operation: operation, resource: resource, verdict: verdict))
+                    source: source, principal: principal, host: host, operation: operation, resource: resource,
+                    decision: decision))
         }
-        return verdict.isAllowed
+        return decision.isAllowed
     }
 
-    /// Whether the client was allowed to do the same before, by the same rules. The audit log gets nothing.
+    /// Whether the operation is cached as allowed under the current ACLs. Not audited.
     @inline(__always)
-    func hasAllowed(_ operation: AccessOperation, _ type: ResourceType, _ name: String) -> Bool {
-        remembers(Question(operation: operation, resource: Resource(type, name)))
+    func hasAllowed(_ operation: AccessOperation, type: ResourceType, name: String) -> Bool {
+        isCached(CacheKey(operation: operation, resource: Resource(type, name: name)))
     }
 
-    private func remembers(_ question: Question) -> Bool {
-        if lastAllowed == question { return true }
-        guard allowed.contains(question) else { return false }
-        lastAllowed = question
+    private func isCached(_ key: CacheKey) -> Bool {
+        if lastAllowed == key { return true }
+        guard allowed.contains(key) else { return false }
+        lastAllowed = key
         return true
     }
 
-    func allows(_ operation: AccessOperation, _ type: ResourceType, _ name: String, isListing: Bool = false) -> Bool {
-        allows(operation, Resource(type, name), isListing: isListing)
+    func allows(_ operation: AccessOperation, type: ResourceType, name: String, isListing: Bool = false) -> Bool {
+        allows(operation, resource: Resource(type, name: name), isListing: isListing)
     }
 
-    /// Whether the client may do `operation` to the topic, which a request names by name or by id. Nobody needs a right for an id that no
-    /// topic has: the handler says so.
-    func allows(_ operation: AccessOperation, topic name: String?, _ id: Uuid) -> Bool {
-        self.name(of: name, id).map { allows(operation, .topic, $0) } ?? true
+    /// Whether the client may perform `operation` on a topic given by name or ID. An unknown ID is allowed, so the
+    /// handler can report it.
+    func allows(_ operation: AccessOperation, topic name: String?, id: Uuid) -> Bool {
+        self.name(of: name, id: id).map { allows(operation, type: .topic, name: $0) } ?? true
     }
 
     /// The name of a topic that a request names by name or by id; nil for an unknown id.
-    func name(of name: String?, _ id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
+    func name(of name: String?, id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
 
     /// Whether the client may do `operation` to at least one resource of the type.
-    func allowsAny(_ operation: AccessOperation, _ type: ResourceType) -> Bool {
-        authorizer.allowsAny(principal, from: address, operation, type)
+    func allowsAny(_ operation: AccessOperation, type: ResourceType) -> Bool {
+        authorizer.allowsAny(principal, from: address, operation: operation, type: type)
     }
 
     /// The operations that the client may do to the resource, as a bit set of their numbers (KIP-430).
     func operations(_ resource: Resource) -> Int32 {
         resource.type.operations.reduce(0) { bits, operation in
-            allows(operation, resource, isListing: true) ? bits | 1 << operation.rawValue : bits
+            allows(operation, resource: resource, isListing: true) ? bits | 1 << operation.rawValue : bits
         }
     }
 }

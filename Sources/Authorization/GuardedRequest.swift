@@ -1,15 +1,16 @@
-// Which rights a request needs, and what becomes of it without them. Handlers get only what the client may ask for, and their response is
-// completed with the refusals. The few that must ask for themselves do so by ClientAccess+Questions.swift.
+// Authorizes Kafka requests before they are handled. Unauthorized parts are removed from the request, and their errors
+// are added to the handler's response. The few handlers that need further checks call `ClientAccess` directly.
 
 package import Access
 package import WireProtocol
 
-/// A request whose needs are known. All requests that a node serves are such.
+/// A request that defines its required permissions. Every request that a node serves conforms.
 package protocol GuardedRequest: RequestMessage {
-    /// Removes what the client may not ask for. `form` tells how the request came.
-    mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response>
+    /// Removes the parts of the request that the client is not authorized for.
+    mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response>
 }
 
+/// The API version and the kind of listener on which a request arrived.
 package struct RequestForm: Sendable {
     package var version: Int16
     /// Whether the listener is one for controllers.
@@ -21,20 +22,21 @@ package struct RequestForm: Sendable {
     }
 }
 
-/// What the rights of a client leave of its request.
+/// The result of authorizing a request.
 package enum Restriction<Response> {
-    /// All of it.
+    /// The whole request is allowed.
     case none
-    /// Nothing: this is the response.
+    /// The whole request is denied with this response.
     case refused(Response)
-    /// A part. The closure completes the response to that.
+    /// The remaining request is handled; the closure then filters the response and adds errors for the denied parts.
     case partly((inout Response) -> Void)
-    /// A part, and no response can say so: the connection closes after it.
+    /// Part of a request that has no response (Produce with acks=0) was denied. The connection closes after the rest is
+    /// handled.
     case partlyWithoutResponse
 
-    /// What is left without `refused`. Each gets a result in the response.
+    /// Returns a restriction that appends one error result to the response for each element of `refused`.
     package static func without<Refused, Result>(
-        _ refused: [Refused], in results: WritableKeyPath<Response, [Result]>, _ result: @escaping (Refused) -> Result
+        _ refused: [Refused], in results: WritableKeyPath<Response, [Result]>, result: @escaping (Refused) -> Result
     ) -> Restriction {
         guard !refused.isEmpty else { return .none }
         return .partly { $0[keyPath: results] += refused.map(result) }
@@ -43,30 +45,33 @@ package enum Restriction<Response> {
 
 /// Requests that can be rejected as a whole, since their response has an error code of its own.
 extension GuardedRequest where Response: ResponseWithErrorCode {
-    func needs(_ operation: AccessOperation, _ resource: Resource, of access: ClientAccess) -> Restriction<Response> {
-        guard !access.allows(operation, resource) else { return .none }
-        return .refused(Response(errorCode: resource.type.missingRightError))
+    func requirePermission(_ operation: AccessOperation, resource: Resource, of access: ClientAccess) -> Restriction<
+        Response
+    > {
+        guard !access.allows(operation, resource: resource) else { return .none }
+        return .refused(Response(errorCode: resource.type.authorizationError))
     }
 }
 
-/// A response, or a part of one, that has an error in words, too.
-package protocol ExplainedResult: WireStruct {
+/// A response, or part of one, with both an error code and an error message.
+package protocol ResultWithErrorMessage: WireStruct {
     var errorCode: ErrorCode { get set }
     var errorMessage: String? { get set }
 }
 
-extension ExplainedResult {
-    /// `fill` sets what the error is about.
-    package init(refused code: ErrorCode, _ fill: (inout Self) -> Void = { _ in }) {
+extension ResultWithErrorMessage {
+    /// `fill` sets the fields that identify the failed resource.
+    package init(refused code: ErrorCode, fill: (inout Self) -> Void = { _ in }) {
         self.init()
-        (errorCode, errorMessage) = (code, code.message)
+        errorCode = code
+        errorMessage = code.message
         fill(&self)
     }
 }
 
 extension ResourceType {
-    /// The error for a client without the right.
-    package var missingRightError: ErrorCode {
+    /// The error code for a denied operation on this resource type.
+    package var authorizationError: ErrorCode {
         switch self {
         case .topic: .topicAuthorizationFailed
         case .group: .groupAuthorizationFailed

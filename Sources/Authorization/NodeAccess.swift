@@ -1,4 +1,4 @@
-// The settings of a node's authorizer, and the log of what it decides.
+// Node-wide authorization state: the authorizer settings, the audit log and denial statistics.
 
 package import Access
 package import Basics
@@ -7,10 +7,10 @@ package import Configuration
 package import Environment
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 package final class NodeAccess: Sendable {
-    /// What clients lacked a right for.
-    package struct MissingRight: Hashable, Sendable {
+    /// The operation and resource type by which denials are counted.
+    package struct DenialKey: Hashable, Sendable {
         package var operation: AccessOperation
         package var type: ResourceType
     }
@@ -19,11 +19,11 @@ package final class NodeAccess: Sendable {
     private let createsTopics: Bool
     private let audit: AuditLog?
     private let clock: any Clock
-    private let missingRightCounts = Mutex([MissingRight: Int]())
+    private let denialCounters = Mutex([DenialKey: Int]())
     private let recentRejections = Mutex(Rejections())
 
     /// Nil for a node without an authorizer.
-    package init?(_ node: NodeConfiguration, _ audit: AuditLog?, clock: any Clock) {
+    package init?(_ node: NodeConfiguration, audit: AuditLog?, clock: any Clock) {
         guard node.hasAuthorizer else { return nil }
         policy = AccessPolicy(
             superUsers: Set(node.superUsers), allowsWithoutRules: node.bool("allow.everyone.if.no.acl.found"))
@@ -32,21 +32,23 @@ package final class NodeAccess: Sendable {
         self.clock = clock
     }
 
-    /// What a client may do, by the rules of `image`.
-    package func client(_ principal: Principal, host: String, _ image: ClusterImage) -> ClientAccess {
-        ClientAccess(principal, host: host, policy, image, createsTopics: createsTopics) { [self] in record($0) }
+    /// Creates the authorization context for one client, using the ACLs in `image`.
+    package func client(_ principal: Principal, host: String, image: ClusterImage) -> ClientAccess {
+        ClientAccess(principal, host: host, policy: policy, image: image, createsTopics: createsTopics) { [self] in
+            record($0)
+        }
     }
 
-    /// How often clients lacked a right since the start.
-    package var missingRights: [MissingRight: Int] { missingRightCounts.withLock(\.self) }
+    /// Denial counts since startup.
+    package var denialCounts: [DenialKey: Int] { denialCounters.withLock(\.self) }
 
-    /// What clients were refused lately, newest last.
+    /// Recent denials, newest last.
     package var rejections: [Rejections.Rejection] { recentRejections.withLock(\.all) }
 
     private func record(_ event: AccessEvent) {
-        if !event.verdict.isAllowed {
-            let right = MissingRight(operation: event.operation, type: event.resource.type)
-            missingRightCounts.withLock { $0[right, default: 0] += 1 }
+        if !event.decision.isAllowed {
+            let key = DenialKey(operation: event.operation, type: event.resource.type)
+            denialCounters.withLock { $0[key, default: 0] += 1 }
             let time = clock.wallClock
             recentRejections.withLock { $0.add(event, at: time) }
         }

@@ -1,4 +1,5 @@
-// OffsetFetch: one group in old versions, several in new ones. An old request is handled as one for a single group.
+// Authorization of OffsetFetch, which covers one group before version 8 and several from then on. Also converts between
+// the two forms.
 
 import Access
 import Basics
@@ -6,15 +7,16 @@ import ClusterImage
 package import WireProtocol
 
 extension OffsetFetchRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<OffsetFetchResponse> {
-        form.version >= 8 ? restrictGroups(to: access) : restrictGroup(to: access, form.version)
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<OffsetFetchResponse> {
+        form.version >= 8 ? restrictGroups(to: access) : restrictGroup(to: access, version: form.version)
     }
 
     // MARK: Several groups
 
     private mutating func restrictGroups(to access: ClientAccess) -> Restriction<OffsetFetchResponse> {
         typealias Group = OffsetFetchResponse.OffsetFetchResponseGroup
-        let refusedGroups = groups.removeRefused { access.allows(.describe, .group, $0.groupId) }.map { group in
+        let refusedGroups = groups.removeRefused { access.allows(.describe, type: .group, name: $0.groupId) }.map {
+            group in
             Group {
                 $0.groupId = group.groupId
                 $0.errorCode = .groupAuthorizationFailed
@@ -25,7 +27,8 @@ extension OffsetFetchRequest: GuardedRequest {
         for index in groups.indices {
             let id = groups[index].groupId
             if groups[index].topics == nil { listed.insert(id) }
-            let topics = groups[index].topics?.removeRefused { access.allows(.describe, topic: $0.name, $0.topicId) } ?? []
+            let topics =
+                groups[index].topics?.removeRefused { access.allows(.describe, topic: $0.name, id: $0.topicId) } ?? []
             refused[id, default: []] += topics.map { .init(refusing: $0, .topicAuthorizationFailed) }
         }
         return .partly { response in
@@ -35,7 +38,7 @@ extension OffsetFetchRequest: GuardedRequest {
                 if listed.contains(id) {
                     response.groups[index].topics.removeAll { topic in
                         let name = topic.topicId == .zero ? topic.name : access.image.topics[topic.topicId]?.name ?? ""
-                        return !access.allows(.describe, .topic, name, isListing: true)
+                        return !access.allows(.describe, type: .topic, name: name, isListing: true)
                     }
                 }
                 response.groups[index].topics += refused[id] ?? []
@@ -46,29 +49,34 @@ extension OffsetFetchRequest: GuardedRequest {
 
     // MARK: One group
 
-    private mutating func restrictGroup(to access: ClientAccess, _ version: Int16) -> Restriction<OffsetFetchResponse> {
-        guard access.allows(.describe, .group, groupId) else {
-            return .refused(OffsetFetchResponse(only: .error(onlyGroup, .groupAuthorizationFailed), version: version))
+    private mutating func restrictGroup(to access: ClientAccess, version: Int16) -> Restriction<OffsetFetchResponse> {
+        guard access.allows(.describe, type: .group, name: groupId) else {
+            return .refused(
+                OffsetFetchResponse(only: .error(onlyGroup, code: .groupAuthorizationFailed), version: version))
         }
         guard topics != nil else {
             return .partly { response in
-                response.topics.removeAll { !access.allows(.describe, .topic, $0.name, isListing: true) }
+                response.topics.removeAll { !access.allows(.describe, type: .topic, name: $0.name, isListing: true) }
             }
         }
         var refused = self
-        refused.topics = topics?.removeRefused { access.allows(.describe, .topic, $0.name) }
+        refused.topics = topics?.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }
         guard refused.topics?.isEmpty == false else { return .none }
-        let response = OffsetFetchResponse(only: .error(refused.onlyGroup, .topicAuthorizationFailed), version: version)
+        let response = OffsetFetchResponse(
+            only: .error(refused.onlyGroup, code: .topicAuthorizationFailed), version: version)
         return .partly { $0.topics += response.topics }
     }
 
-    /// The group of an old request, as newer ones name it.
+    /// The single group of an old request, in the multi-group form.
     package var onlyGroup: OffsetFetchRequestGroup {
         OffsetFetchRequestGroup {
             $0.groupId = groupId
             $0.topics = topics.map { topics in
                 topics.map { topic in
-                    OffsetFetchRequestTopics { ($0.name, $0.partitionIndexes) = (topic.name, topic.partitionIndexes) }
+                    OffsetFetchRequestTopics {
+                        $0.name = topic.name
+                        $0.partitionIndexes = topic.partitionIndexes
+                    }
                 }
             }
         }
@@ -102,14 +110,14 @@ extension OffsetFetchResponse {
 }
 
 extension OffsetFetchResponse.OffsetFetchResponseGroup {
-    /// The error of a whole group. Each partition that the request names has it, too, or `ofPartitions`.
+    /// A group-level error. Each requested partition gets `ofPartitions`, which defaults to the same code.
     package static func error(
-        _ asked: OffsetFetchRequest.OffsetFetchRequestGroup, _ code: ErrorCode, ofPartitions: ErrorCode? = nil
+        _ requested: OffsetFetchRequest.OffsetFetchRequestGroup, code: ErrorCode, ofPartitions: ErrorCode? = nil
     ) -> Self {
         Self {
-            $0.groupId = asked.groupId
+            $0.groupId = requested.groupId
             $0.errorCode = code
-            $0.topics = (asked.topics ?? []).map { .init(refusing: $0, ofPartitions ?? code) }
+            $0.topics = (requested.topics ?? []).map { .init(refusing: $0, ofPartitions ?? code) }
         }
     }
 }

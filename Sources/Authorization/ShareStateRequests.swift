@@ -1,4 +1,4 @@
-// Requests for the stored state of share groups, which only nodes send to each other. Without the right the response is empty.
+// Authorization of the inter-broker share group state requests. A client without CLUSTER_ACTION gets an empty response.
 
 import Access
 package import WireProtocol
@@ -6,8 +6,8 @@ package import WireProtocol
 package protocol GuardedShareStateRequest: GuardedRequest {}
 
 extension GuardedShareStateRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
-        access.allows(.clusterAction, .cluster) ? .none : .refused(Response())
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> {
+        access.allows(.clusterAction, resource: .cluster) ? .none : .refused(Response())
     }
 }
 

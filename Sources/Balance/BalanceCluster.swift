@@ -11,7 +11,7 @@ package struct BalanceSettings: Equatable, Sendable {
     package var mode = Mode.off
     package var interval: Duration = .seconds(30)
     package var bytesPerSecond = 32 << 20
-    package var movesMax = 4
+    package var maxMoves = 4
     /// Nil if no broker is ever replaced.
     package var replaceAfter: Duration?
     package var stay: Duration = .seconds(86_400)
@@ -68,7 +68,11 @@ package struct BalancePartition: Sendable {
     package var traffic = 0
 
     package init(_ id: TopicIdPartition, topic: String, replicas: [NodeId], inSync: [NodeId], leader: NodeId) {
-        (self.id, self.topic, self.replicas, self.inSync, self.leader) = (id, topic, replicas, inSync, leader)
+        self.id = id
+        self.topic = topic
+        self.replicas = replicas
+        self.inSync = inSync
+        self.leader = leader
     }
 
     package var name: TopicPartition { TopicPartition(topic, id.partition) }
@@ -87,10 +91,13 @@ package struct BalanceCluster: Sendable {
     package var awaitedNodes: String?
 
     package init(_ settings: BalanceSettings, brokers: [BalanceBroker], partitions: [BalancePartition]) {
-        (self.settings, self.brokers, self.partitions) = (settings, brokers, partitions)
+        self.settings = settings
+        self.brokers = brokers
+        self.partitions = partitions
     }
 
-    /// Whether the broker has been down for so long that others get its replicas. A new controller takes that from the ledger.
+    /// Whether the broker has been down for so long that others get its replicas. A new controller takes that from the
+    /// ledger.
     func isLost(_ broker: BalanceBroker) -> Bool {
         guard case .down(let time) = broker.state, let limit = settings.replaceAfter else { return false }
         return time >= limit || ledger.lost.contains(broker.id)

@@ -1,4 +1,5 @@
-// What the balance has done, as the metadata keep it: a new controller goes on with it, and brokers learn which copies to throttle.
+// What the balance has done, as the metadata keep it: a new controller goes on with it, and brokers learn which copies
+// to throttle.
 //
 //     brokers             1,2,4            the brokers among which the partitions were moved
 //     lost                3
@@ -28,7 +29,9 @@ package struct MoveHistory: Equatable, Sendable {
     package init?(_ text: String) {
         let words = text.split(separator: " ", omittingEmptySubsequences: false)
         guard words.count >= 3, let time = Int64(words[0]), time >= 0 else { return nil }
-        (self.time, brokers, hasMovedLeader) = (Timestamp(milliseconds: time), [NodeId](list: words[1]), words[2] == "1")
+        self.time = Timestamp(milliseconds: time)
+        brokers = [NodeId](list: words[1])
+        hasMovedLeader = words[2] == "1"
         guard words.count >= 6, let from = Int32(words[3]), let to = Int32(words[4]) else { return }
         copy = Copy(from: NodeId(from), to: NodeId(to), reason: BalanceMove.Reason(rawValue: String(words[5])) ?? .disk)
     }
@@ -48,7 +51,7 @@ package struct BalanceLedger: Equatable, Sendable {
     /// The name of the group whose keys are the entries. Nobody is a member of it.
     package static let group = "martlet.balance/ledger"
     /// The oldest histories beyond these are dropped, so that one batch of records can remove all.
-    static let historiesMax = 5000
+    static let maxHistories = 5000
 
     var brokers: [NodeId] = []
     var lost: [NodeId] = []
@@ -58,7 +61,8 @@ package struct BalanceLedger: Equatable, Sendable {
 
     /// Leaves out what is invalid.
     package init(_ entries: [String: String]) {
-        (brokers, lost) = ([NodeId](list: entries["brokers"] ?? ""), [NodeId](list: entries["lost"] ?? ""))
+        brokers = [NodeId](list: entries["brokers"] ?? "")
+        lost = [NodeId](list: entries["lost"] ?? "")
         for (key, value) in entries {
             if let id = BalanceLedger.partition(key) { histories[id] = MoveHistory(value) }
         }
@@ -76,7 +80,7 @@ package struct BalanceLedger: Equatable, Sendable {
     package static func partition(_ key: String) -> TopicIdPartition? {
         let parts = key.split(separator: ":")
         guard parts.count == 2, let topic = Uuid(String(parts[0])), let index = Int32(parts[1]) else { return nil }
-        return TopicIdPartition(topic, index)
+        return TopicIdPartition(topic, partition: index)
     }
 
     mutating func record(_ planned: PlannedMove, at now: Timestamp) {
@@ -94,9 +98,11 @@ package struct BalanceLedger: Equatable, Sendable {
     }
 
     mutating func dropOldest() {
-        guard histories.count > BalanceLedger.historiesMax else { return }
-        let ended = histories.filter { $0.value.copy == nil }.sorted { ($0.value.time, $0.key) < ($1.value.time, $1.key) }
-        for (id, _) in ended.prefix(histories.count - BalanceLedger.historiesMax) { histories[id] = nil }
+        guard histories.count > BalanceLedger.maxHistories else { return }
+        let ended = histories.filter { $0.value.copy == nil }.sorted {
+            ($0.value.time, $0.key) < ($1.value.time, $1.key)
+        }
+        for (id, _) in ended.prefix(histories.count - BalanceLedger.maxHistories) { histories[id] = nil }
     }
 }
 

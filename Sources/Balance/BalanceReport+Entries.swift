@@ -1,4 +1,5 @@
-// A report as entries of DescribeConfigs (Docs/decisions/0006). A value has fields with tabs between them; later releases may add some.
+// A report as entries of DescribeConfigs (Docs/decisions/0006). A value has fields with tabs between them; later
+// releases may add some.
 //
 //     state       mode, state, bytes a second, 1 if the plan is partial, number of obstacles, reason
 //     broker.N    id, state, capacity, bytes, replicas, leaders and traffic now, the same after the plan, rack
@@ -13,7 +14,9 @@ extension BalanceReport {
 
     package var entries: [Entry] {
         func numbered(_ name: String, _ rows: [[String]]) -> [Entry] { rows.enumerated().map { ("\(name).\($0)", $1) } }
-        func fields(_ load: Load) -> [String] { [load.bytes, load.replicas, load.leaders, load.traffic].map { "\($0)" } }
+        func fields(_ load: Load) -> [String] {
+            [load.bytes, load.replicas, load.leaders, load.traffic].map { "\($0)" }
+        }
         func fields(_ move: BalanceMove) -> [String] {
             [
                 move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)",
@@ -23,10 +26,12 @@ extension BalanceReport {
         }
         func fields(_ broker: Broker) -> [String] {
             let rack = String((broker.rack ?? "").unicodeScalars.prefix(255))
-            return ["\(broker.id)", broker.state, "\(broker.capacity)"] + fields(broker.now) + fields(broker.planned) + [rack]
+            return ["\(broker.id)", broker.state, "\(broker.capacity)"] + fields(broker.now) + fields(broker.planned)
+                + [rack]
         }
         let head: Entry = (
-            "state", [mode.rawValue, state.rawValue, "\(bytesPerSecond)", isPartial ? "1" : "0", "\(obstacleCount)", reason]
+            "state",
+            [mode.rawValue, state.rawValue, "\(bytesPerSecond)", isPartial ? "1" : "0", "\(obstacleCount)", reason]
         )
         let stuck = obstacles.map { [$0.partition.topic, "\($0.partition.partition)", $0.reason] }
         return [head] + numbered("broker", brokers.map(fields)) + numbered("copy", copies.map(fields))
@@ -38,14 +43,19 @@ extension BalanceReport {
     package init?(_ entries: [Entry]) {
         func rows(_ name: String, count: Int) -> [[String]] {
             let found = entries.filter { $0.name.hasPrefix(name + ".") && $0.fields.count >= count }
-            return found.map { (Int($0.name.dropFirst(name.count + 1)) ?? 0, $0.fields) }.sorted { $0.0 < $1.0 }.map(\.1)
+            return found.map { (Int($0.name.dropFirst(name.count + 1)) ?? 0, $0.fields) }.sorted { $0.0 < $1.0 }.map(
+                \.1)
         }
         guard let head = entries.first(where: { $0.name == "state" })?.fields, head.count >= 6,
             let mode = BalanceSettings.Mode(rawValue: head[0]), let state = State(rawValue: head[1])
         else { return nil }
         self.init(BalanceSettings())
-        (self.mode, self.state, bytesPerSecond) = (mode, state, max(1, amount(head[2])))
-        (isPartial, obstacleCount, reason) = (head[3] == "1", amount(head[4]), head[5])
+        self.mode = mode
+        self.state = state
+        bytesPerSecond = max(1, amount(head[2]))
+        isPartial = head[3] == "1"
+        obstacleCount = amount(head[4])
+        reason = head[5]
         func load(_ fields: ArraySlice<String>) -> Load {
             let numbers = fields.map(amount)
             return Load(bytes: numbers[0], replicas: numbers[1], leaders: numbers[2], traffic: numbers[3])
@@ -55,9 +65,11 @@ extension BalanceReport {
                 id: node($0[0]), state: $0[1], capacity: amount($0[2]), now: load($0[3..<7]), planned: load($0[7..<11]),
                 rack: $0[11].isEmpty ? nil : $0[11])
         }
-        copies = rows("copy", count: 8).prefix(Planner.movesMax).compactMap(BalanceMove.init)
-        moves = rows("move", count: 8).prefix(Planner.movesMax).compactMap(BalanceMove.init)
-        obstacles = rows("obstacle", count: 3).map { Obstacle(partition: TopicPartition($0[0], Int32($0[1]) ?? 0), reason: $0[2]) }
+        copies = rows("copy", count: 8).prefix(Planner.maxMoves).compactMap(BalanceMove.init)
+        moves = rows("move", count: 8).prefix(Planner.maxMoves).compactMap(BalanceMove.init)
+        obstacles = rows("obstacle", count: 3).map {
+            Obstacle(partition: TopicPartition($0[0], Int32($0[1]) ?? 0), reason: $0[2])
+        }
     }
 }
 
@@ -65,7 +77,8 @@ extension BalanceMove {
     fileprivate init?(fields: [String]) {
         guard let kind = Kind(rawValue: fields[2]), let reason = Reason(rawValue: fields[5]) else { return nil }
         self.init(
-            partition: TopicPartition(fields[0], Int32(fields[1]) ?? 0), kind: kind, from: node(fields[3]), to: node(fields[4]),
+            partition: TopicPartition(fields[0], Int32(fields[1]) ?? 0), kind: kind, from: node(fields[3]),
+            to: node(fields[4]),
             reason: reason, bytes: amount(fields[6]), explanation: fields[7])
     }
 }

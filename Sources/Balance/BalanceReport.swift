@@ -1,4 +1,5 @@
-// What the balance says of itself, for people: its state, the brokers now and after the plan, and the plan with its cost.
+// What the balance says of itself, for people: its state, the brokers now and after the plan, and the plan with its
+// cost.
 
 package import Basics
 
@@ -40,7 +41,7 @@ package struct BalanceReport: Equatable, Sendable {
         package var reason: String
     }
 
-    private static let obstaclesMax = 100
+    private static let maxObstacles = 100
 
     package var mode: BalanceSettings.Mode
     package var state: State
@@ -60,17 +61,22 @@ package struct BalanceReport: Equatable, Sendable {
 
     /// A report without a plan. Unless the balance is off, it is paused for `reason`.
     package init(_ settings: BalanceSettings, reason: String = "") {
-        (mode, state, bytesPerSecond) = (settings.mode, settings.mode == .off ? .off : .paused, settings.bytesPerSecond)
+        mode = settings.mode
+        state = settings.mode == .off ? .off : .paused
+        bytesPerSecond = settings.bytesPerSecond
         if state == .paused { self.reason = reason }
     }
 
-    mutating func complete(_ planner: Planner, _ cluster: BalanceCluster, pause: String?) {
-        (moves, isPartial) = (planner.moves.map(\.move), planner.isFull)
-        (obstacles, obstacleCount) = (Array(planner.obstacles.prefix(BalanceReport.obstaclesMax)), planner.obstacles.count)
+    mutating func complete(_ planner: Planner, cluster: BalanceCluster, pause: String?) {
+        moves = planner.moves.map(\.move)
+        isPartial = planner.isFull
+        obstacles = Array(planner.obstacles.prefix(BalanceReport.maxObstacles))
+        obstacleCount = planner.obstacles.count
         if !moves.isEmpty {
             state = mode == .on ? .moving : .suggesting
         } else if let pause, !(cluster.settings.mode == .on && isReplacing(planner)) {
-            (state, reason) = (.paused, pause)
+            state = .paused
+            reason = pause
         } else {
             state = copies.isEmpty ? .balanced : .moving
         }
@@ -85,9 +91,11 @@ package struct BalanceReport: Equatable, Sendable {
         }
         brokers = planner.brokers.map { broker in
             Broker(
-                id: broker.id, state: broker.stateName, capacity: broker.given.capacity, now: loads[broker.id] ?? Load(),
+                id: broker.id, state: broker.stateName, capacity: broker.given.capacity,
+                now: loads[broker.id] ?? Load(),
                 planned: Load(
-                    bytes: broker.bytes, replicas: broker.replicaCount, leaders: broker.leaderCount, traffic: broker.traffic),
+                    bytes: broker.bytes, replicas: broker.replicaCount, leaders: broker.leaderCount,
+                    traffic: broker.traffic),
                 rack: broker.given.rack)
         }
     }

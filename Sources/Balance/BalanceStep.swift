@@ -1,6 +1,7 @@
 // One decision of the balance: what it plans, which moves of the plan begin now, and which copies it gives up.
 //
-// While a broker is down that is not lost yet, nothing begins. While replicas are missing, only those of lost brokers are replaced.
+// While a broker is down that is not lost yet, nothing begins. While replicas are missing, only those of lost brokers
+// are replaced.
 
 import Basics
 
@@ -20,48 +21,51 @@ package struct BalanceStep: Sendable {
         var planner = Planner(cluster)
         let running = cluster.runningCopies
         report.copies = running.map(\.move)
-        let pause = cluster.reasonToWait ?? BalanceStep.plan(&planner, cluster)
-        report.complete(planner, cluster, pause: pause)
+        let pause = cluster.reasonToWait ?? BalanceStep.plan(&planner, cluster: cluster)
+        report.complete(planner, cluster: cluster, pause: pause)
         guard cluster.settings.mode == .on else { return }
-        cancellations = running.compactMap { BalanceStep.cancellation(of: $0, planner) }
+        cancellations = running.compactMap { BalanceStep.cancellation(of: $0, planner: planner) }
         for planned in cancellations {
             // The replica stays, and may go elsewhere.
             ledger.histories[planned.id]?.copy = nil
             ledger.histories[planned.id]?.brokers.removeAll { $0 == planned.move.from }
         }
-        starts = BalanceStep.due(of: planner.moves, beside: running, cluster)
+        starts = BalanceStep.due(of: planner.moves, beside: running, cluster: cluster)
         for planned in starts { ledger.record(planned, at: cluster.now) }
         ledger.dropOldest()
     }
 
     /// Returns why the brokers are not evened out now; nil if they are.
-    private static func plan(_ planner: inout Planner, _ cluster: BalanceCluster) -> String? {
+    private static func plan(_ planner: inout Planner, cluster: BalanceCluster) -> String? {
         planner.replaceLostBrokers()
-        if let illness = cluster.illness { return illness }
+        if let healthProblem = cluster.healthProblem { return healthProblem }
         planner.restoreLeaders()
-        planner.evenOutLeaders()
+        planner.balanceLeaders()
         planner.hasPlannedCopies = true
         planner.emptyDrainedBrokers()
         planner.spreadOverRacks()
-        planner.evenOutDisks()
-        planner.evenOutLeaders()
+        planner.balanceDisks()
+        planner.balanceLeaders()
         return nil
     }
 
-    /// Returns the moves that begin now: leaders, and only without them replicas. A leader sends copies to one broker at a time, so that the
-    /// throttle of that broker holds for both.
-    private static func due(of moves: [PlannedMove], beside running: [PlannedMove], _ cluster: BalanceCluster) -> [PlannedMove] {
+    /// Returns the moves that begin now: leaders, and only without them replicas. A leader sends copies to one broker
+    /// at a time, so that the throttle of that broker holds for both.
+    private static func due(of moves: [PlannedMove], beside running: [PlannedMove], cluster: BalanceCluster)
+        -> [PlannedMove]
+    {
         let due = moves.filter(\.isDue)
         let leaderMoves = due.filter { $0.move.kind == .leader }
-        guard leaderMoves.isEmpty else { return Array(leaderMoves.prefix(cluster.settings.movesMax)) }
+        guard leaderMoves.isEmpty else { return Array(leaderMoves.prefix(cluster.settings.maxMoves)) }
         let wanted = Set((due + running).map(\.id))
         let leaders = Dictionary(
             uniqueKeysWithValues: cluster.partitions.filter { wanted.contains($0.id) }.map { ($0.id, $0.leader) })
         // A copy without a leader stands still.
         let active = running.filter { leaders[$0.id] != NodeId.none }
         var copies = active
-        for planned in due where copies.count < cluster.settings.movesMax {
-            guard !copies.contains(where: { leaders[$0.id] == leaders[planned.id] && $0.move.to != planned.move.to }) else {
+        for planned in due where copies.count < cluster.settings.maxMoves {
+            guard !copies.contains(where: { leaders[$0.id] == leaders[planned.id] && $0.move.to != planned.move.to })
+            else {
                 continue
             }
             copies.append(planned)
@@ -69,7 +73,7 @@ package struct BalanceStep: Sendable {
         return Array(copies.dropFirst(active.count))
     }
 
-    private static func cancellation(of copy: PlannedMove, _ planner: Planner) -> PlannedMove? {
+    private static func cancellation(of copy: PlannedMove, planner: Planner) -> PlannedMove? {
         guard let target = planner.brokers.first(where: { $0.id == copy.move.to }) else { return nil }
         var cancelled = copy
         if target.isLost {
@@ -98,7 +102,9 @@ extension BalanceCluster {
             guard var history = ledger.histories[partition.id] else { continue }
             history.copy = runningCopy(of: partition)
             let isRecent = Duration.milliseconds(now.milliseconds - history.time.milliseconds) < settings.stay
-            if history.copy != nil || isRecent && updated.brokers == ledger.brokers { updated.histories[partition.id] = history }
+            if history.copy != nil || isRecent && updated.brokers == ledger.brokers {
+                updated.histories[partition.id] = history
+            }
         }
         return updated
     }
@@ -135,10 +141,12 @@ extension BalanceCluster {
     }
 
     /// What is not well with the partitions; nil if all is.
-    fileprivate var illness: String? {
+    fileprivate var healthProblem: String? {
         if let offline = partitions.first(where: { $0.leader == .none }) { return "\(offline.name) has no leader" }
         for partition in partitions {
-            if let missing = partition.replicas.first(where: { !partition.inSync.contains($0) && !partition.adding.contains($0) }) {
+            if let missing = partition.replicas.first(where: {
+                !partition.inSync.contains($0) && !partition.adding.contains($0)
+            }) {
                 return "\(partition.name) lacks the replica on broker \(missing)"
             }
         }

@@ -1,14 +1,15 @@
 // Makes a plan, by moving leaders and replicas in a model of the cluster. The same cluster always gives the same plan.
 //
-// Rules: A move keeps the number of replicas. A reassignment in progress counts as complete, and its partition stays as it is. A broker
-// gets a replica only if a tenth of its capacity stays free, also before it has given any away. Replicas come to share a rack only if they
-// must leave a lost or drained broker and no other rack has room. Only such a broker gives up what the balance has brought there.
+// Rules: A move keeps the number of replicas. A reassignment in progress counts as complete, and its partition stays as
+// it is. A broker gets a replica only if a tenth of its capacity stays free, also before it has given any away.
+// Replicas come to share a rack only if they must leave a lost or drained broker and no other rack has room. Only such
+// a broker gives up what the balance has brought there.
 
 import Basics
 
 struct Planner {
     /// A plan ends here. The next one goes on.
-    static let movesMax = 1000
+    static let maxMoves = 1000
 
     struct Broker {
         let given: BalanceBroker
@@ -51,7 +52,7 @@ struct Planner {
     /// Whether leaders that move from now on wait for the copies.
     var hasPlannedCopies = false
 
-    var isFull: Bool { moves.count >= Planner.movesMax }
+    var isFull: Bool { moves.count >= Planner.maxMoves }
 
     init(_ cluster: BalanceCluster) {
         tolerance = cluster.settings.tolerance
@@ -67,7 +68,7 @@ struct Planner {
                     hasMovedLeader: history?.hasMovedLeader ?? false,
                     isExcluded: cluster.settings.excludedTopics.contains(given.topic)))
             for broker in given.replicas.compactMap({ indexes[$0] }) { reserve(partitions.count - 1, on: broker) }
-            count(partitions.count - 1, 1)
+            count(partitions.count - 1, sign: 1)
         }
     }
 
@@ -78,7 +79,7 @@ struct Planner {
     }
 
     /// Adds a partition to the sums of its brokers, or with `sign` -1 subtracts it.
-    private mutating func count(_ index: Int, _ sign: Int) {
+    private mutating func count(_ index: Int, sign: Int) {
         let partition = partitions[index]
         for broker in partition.replicas {
             brokers[broker].bytes += sign * partition.given.bytes
@@ -95,9 +96,11 @@ struct Planner {
         partitions[index].replicas.count { $0 != source && brokers[$0].given.rack == brokers[broker].given.rack }
     }
 
-    func canTake(_ index: Int, _ broker: Int) -> Bool {
+    func canTake(_ index: Int, broker: Int) -> Bool {
         let target = brokers[broker]
-        guard target.mayKeepReplicas, !target.given.isCordoned, !partitions[index].replicas.contains(broker) else { return false }
+        guard target.mayKeepReplicas, !target.given.isCordoned, !partitions[index].replicas.contains(broker) else {
+            return false
+        }
         // The only replica leads.
         guard target.mayLead || partitions[index].replicas.count > 1 else { return false }
         return target.peakCount < target.given.replicaLimit
@@ -107,26 +110,34 @@ struct Planner {
     /// Whether the replica may move although it need not.
     func mayMove(_ index: Int, from source: Int, to target: Int) -> Bool {
         let partition = partitions[index]
-        guard partition.isFree, !partition.visited.contains(source), !partition.visited.contains(target) else { return false }
+        guard partition.isFree, !partition.visited.contains(source), !partition.visited.contains(target) else {
+            return false
+        }
         guard partition.replicas[0] != source || !partition.hasMovedLeader else { return false }
-        return canTake(index, target)
+        return canTake(index, broker: target)
             && rackMates(index, of: target, replacing: source) <= rackMates(index, of: source, replacing: source)
     }
 
     // MARK: Moves
 
     /// `former` is the broker that leads now.
-    mutating func moveLeader(_ index: Int, from former: NodeId, to target: Int, _ reason: BalanceMove.Reason, _ explanation: String)
-    {
+    mutating func moveLeader(
+        _ index: Int, from former: NodeId, to target: Int, reason: BalanceMove.Reason, explanation: String
+    ) {
         let others = partitions[index].replicas.filter { $0 != target }
         let move = BalanceMove(
-            partition: partitions[index].given.name, kind: .leader, from: former, to: brokers[target].id, reason: reason, bytes: 0,
+            partition: partitions[index].given.name, kind: .leader, from: former, to: brokers[target].id,
+            reason: reason, bytes: 0,
             explanation: explanation)
         // After a failure the first replica that can lead is elected.
-        add(move, index, [target] + others.filter { brokers[$0].mayLead } + others.filter { !brokers[$0].mayLead })
+        add(
+            move, index: index,
+            replicas: [target] + others.filter { brokers[$0].mayLead } + others.filter { !brokers[$0].mayLead })
     }
 
-    mutating func moveReplica(_ index: Int, from source: Int, to target: Int, _ reason: BalanceMove.Reason, _ explanation: String) {
+    mutating func moveReplica(
+        _ index: Int, from source: Int, to target: Int, reason: BalanceMove.Reason, explanation: String
+    ) {
         let partition = partitions[index]
         var replicas = partition.replicas.map { $0 == source ? target : $0 }
         if partition.replicas[0] == source, brokers[source].isLost || !brokers[target].mayLead {
@@ -138,22 +149,24 @@ struct Planner {
         partitions[index].visited += [source, target]
         reserve(index, on: target)
         let move = BalanceMove(
-            partition: partition.given.name, kind: .replica, from: brokers[source].id, to: brokers[target].id, reason: reason,
+            partition: partition.given.name, kind: .replica, from: brokers[source].id, to: brokers[target].id,
+            reason: reason,
             bytes: partition.given.bytes, explanation: explanation)
-        add(move, index, replicas)
+        add(move, index: index, replicas: replicas)
     }
 
-    private mutating func add(_ move: BalanceMove, _ index: Int, _ replicas: [Int]) {
+    private mutating func add(_ move: BalanceMove, index: Int, replicas: [Int]) {
         let before = partitions[index]
         let changesLeader = before.replicas[0] != replicas[0] && !brokers[before.replicas[0]].isLost
         moves.append(
             PlannedMove(
                 move: move, id: before.given.id, replicas: replicas.map { brokers[$0].id },
-                isDue: !before.hasMoveInPlan && (move.kind == .replica || !hasPlannedCopies), changesLeader: changesLeader))
-        count(index, -1)
+                isDue: !before.hasMoveInPlan && (move.kind == .replica || !hasPlannedCopies),
+                changesLeader: changesLeader))
+        count(index, sign: -1)
         partitions[index].replicas = replicas
         partitions[index].hasMoveInPlan = true
         partitions[index].hasMovedLeader = before.hasMovedLeader || changesLeader
-        count(index, 1)
+        count(index, sign: 1)
     }
 }

@@ -11,7 +11,8 @@ public protocol Confinement: AnyObject, Sendable {
     /// Runs `message` inside, later. Any thread may call.
     func post(_ message: @escaping @Sendable () -> Void)
 
-    /// Runs `message` inside, after at most `delay`. It does not wake a waiting event loop that wakes by itself in that time.
+    /// Runs `message` inside, after at most `delay`. It does not wake a waiting event loop that wakes by itself in that
+    /// time.
     func post(within delay: Duration, _ message: @escaping @Sendable () -> Void)
 }
 
@@ -21,8 +22,8 @@ extension Confinement {
 
 /// A value that any code may hold, but only code inside its confinement may use.
 ///
-/// Proof of `@unchecked Sendable`: the only access is `value`, which asserts that the caller is inside; so all accesses happen on
-/// one thread.
+/// Proof of `@unchecked Sendable`: the only access is `value`, which asserts that the caller is inside; so all accesses
+/// happen on one thread.
 @frozen
 public struct Confined<Value>: @unchecked Sendable {
     private let content: Value

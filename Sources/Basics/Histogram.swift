@@ -1,8 +1,10 @@
 // Durations, counted by size: a few plain counters.
 
-/// How many durations were how long. The bounds are those of the metrics of all nodes, so that their sums have a meaning.
+/// How many durations were how long. The bounds are those of the metrics of all nodes, so that their sums have a
+/// meaning.
 public struct Histogram: Sendable {
-    /// Upper bounds of the counts in nanoseconds, and as Prometheus writes seconds. Longer durations have a count of their own.
+    /// Upper bounds of the counts in nanoseconds, and as Prometheus writes seconds. Longer durations have a count of
+    /// their own.
     public static let bounds: [(nanoseconds: Int64, text: String)] = [
         (1_000_000, "0.001"), (2_500_000, "0.0025"), (5_000_000, "0.005"), (10_000_000, "0.01"), (25_000_000, "0.025"),
         (50_000_000, "0.05"), (100_000_000, "0.1"), (250_000_000, "0.25"), (500_000_000, "0.5"), (1_000_000_000, "1.0"),
@@ -25,15 +27,17 @@ public struct Histogram: Sendable {
     /// The number of all durations.
     public var count: Int { counts.reduce(0, +) }
 
-    /// Returns a duration in seconds that the part `quantile` of all durations does not exceed; nil if there are none. A duration above
-    /// the last bound counts as that bound.
+    /// Returns a duration in seconds that the part `quantile` of all durations does not exceed; nil if there are none.
+    /// A duration above the last bound counts as that bound.
     public func seconds(ofQuantile quantile: Double) -> Double? {
-        let (total, bounds) = (count, Histogram.bounds)
+        let total = count
+        let bounds = Histogram.bounds
         guard total > 0 else { return nil }
         let wanted = quantile * Double(total)
         var below = 0
         for (index, bound) in bounds.enumerated() {
-            let (start, end) = (index == 0 ? 0 : Double(bounds[index - 1].nanoseconds), Double(bound.nanoseconds))
+            let start = index == 0 ? 0 : Double(bounds[index - 1].nanoseconds)
+            let end = Double(bound.nanoseconds)
             if counts[index] > 0, Double(below + counts[index]) >= wanted {
                 return (start + (end - start) * max(0, wanted - Double(below)) / Double(counts[index])) / 1e9
             }

@@ -37,7 +37,9 @@ package struct HostAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     private static func version6(_ text: String) -> [UInt8]? {
-        guard let gap = text.firstRange(of: "::") else { return groups(text[...]).flatMap { $0.count == 16 ? $0 : nil } }
+        guard let gap = text.firstRange(of: "::") else {
+            return groups(text[...]).flatMap { $0.count == 16 ? $0 : nil }
+        }
         guard let head = groups(text[..<gap.lowerBound]), let tail = groups(text[gap.upperBound...]),
             head.count + tail.count <= 14
         else { return nil }
@@ -53,7 +55,9 @@ package struct HostAddress: Hashable, Sendable, CustomStringConvertible {
             if index == parts.count - 1, part.contains("."), let last = version4(part) {
                 bytes += last
             } else {
-                guard part.count <= 4, part.allSatisfy(\.isHexDigit), let group = UInt16(part, radix: 16) else { return nil }
+                guard part.count <= 4, part.allSatisfy(\.isHexDigit), let group = UInt16(part, radix: 16) else {
+                    return nil
+                }
                 bytes += [UInt8(truncatingIfNeeded: group >> 8), UInt8(truncatingIfNeeded: group)]
             }
         }

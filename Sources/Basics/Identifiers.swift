@@ -73,7 +73,7 @@ package struct TopicIdPartition: Hashable, Comparable, Sendable {
     package var topicId: Uuid
     package var partition: Int32
 
-    package init(_ topicId: Uuid, _ partition: Int32) {
+    package init(_ topicId: Uuid, partition: Int32) {
         self.topicId = topicId
         self.partition = partition
     }

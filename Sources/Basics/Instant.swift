@@ -1,5 +1,5 @@
-// Two kinds of time: monotonic instants for deadlines and timers, wall-clock milliseconds for record timestamps and retention. The
-// types keep them apart.
+// Two kinds of time: monotonic instants for deadlines and timers, wall-clock milliseconds for record timestamps and
+// retention. The types keep them apart.
 
 /// A point on the monotonic clock of one process. Only the difference of two has a meaning.
 @frozen

@@ -33,17 +33,21 @@ package struct JaasEntry: Hashable, Sendable {
         self = try JaasEntry(&words)
         guard words.isEmpty else {
             throw Failure(
-                description: "something follows the first semicolon; expected one module, and quotation marks around values")
+                description:
+                    "something follows the first semicolon; expected one module, and quotation marks around values")
         }
     }
 
-    /// Reads a file with sections, as Java takes it by `java.security.auth.login.config`: `NAME { MODULE required KEY="VALUE" …; };`
+    /// Reads a file with sections, as Java takes it by `java.security.auth.login.config`: `NAME { MODULE required
+    /// KEY="VALUE" …; };`
     package static func sections(_ text: String) throws(Failure) -> [String: [JaasEntry]] {
         var words = try words(text)[...]
         var sections: [String: [JaasEntry]] = [:]
         while let name = words.popFirst() {
             guard words.popFirst()?.isSign("{") ?? false else {
-                throw Failure(description: "expected NAME { MODULE required KEY=\"VALUE\" …; }; with quotation marks around values")
+                throw Failure(
+                    description:
+                        "expected NAME { MODULE required KEY=\"VALUE\" …; }; with quotation marks around values")
             }
             var entries: [JaasEntry] = []
             while let next = words.first, !next.isSign("}") { entries.append(try JaasEntry(&words)) }
@@ -75,10 +79,12 @@ package struct JaasEntry: Hashable, Sendable {
             guard !key.text.hasPrefix(",") || key.isQuoted else {
                 throw Failure(description: "a comma stands between options; expected a space")
             }
-            guard rest.popFirst()?.isSign("=") ?? false, let value = rest.popFirst(), value.isQuoted || !"=;{}".contains(value.text)
+            guard rest.popFirst()?.isSign("=") ?? false, let value = rest.popFirst(),
+                value.isQuoted || !"=;{}".contains(value.text)
             else { throw Failure(description: "an option has no value; expected KEY=\"VALUE\", with quotation marks") }
             guard value.isQuoted || !value.text.hasSuffix(",") else {
-                throw Failure(description: "a comma follows a value; expected a space, or quotation marks around the value")
+                throw Failure(
+                    description: "a comma follows a value; expected a space, or quotation marks around the value")
             }
             options[key.text] = value.text
         }
@@ -92,8 +98,8 @@ package struct JaasEntry: Hashable, Sendable {
         func isSign(_ sign: String) -> Bool { !isQuoted && text == sign }
     }
 
-    /// Splits the text as Java's StreamTokenizer does: quoted texts with escapes, bare words, and some signs by themselves. An accent after a
-    /// quotation mark is no part of it, as it would be in a `Character`.
+    /// Splits the text as Java's StreamTokenizer does: quoted texts with escapes, bare words, and some signs by
+    /// themselves. An accent after a quotation mark is no part of it, as it would be in a `Character`.
     private static func words(_ text: String) throws(Failure) -> [Word] {
         var found: [Word] = []
         var bare = String.UnicodeScalarView()

@@ -1,16 +1,17 @@
-// Assignment of partitions to the members of a group: as even as the subscriptions allow, with as few moves as possible.
+// Assignment of partitions to the members of a group: as even as the subscriptions allow, with as few moves as
+// possible.
 //
-// The search begins with any assignment and looks for a cycle of moves that improves it: a member gives a partition to a subscriber
-// of its topic, which gives another one to the next member, and so on. A cycle may also end at a member that has fewer partitions
-// than the first one. If there is no such cycle, no assignment is better (the rule of minimum-cost flows). The cost is first the
-// sum of the squares of all loads, then the number of moved partitions.
+// The search begins with any assignment and looks for a cycle of moves that improves it: a member gives a partition to
+// a subscriber of its topic, which gives another one to the next member, and so on. A cycle may also end at a member
+// that has fewer partitions than the first one. If there is no such cycle, no assignment is better (the rule of
+// minimum-cost flows). The cost is first the sum of the squares of all loads, then the number of moved partitions.
 
 /// An assignment of partitions to members, both by their positions.
 package struct PartitionBalance: Sendable {
     package static let nobody = -1
-    /// The greatest number of edges that the search visits. In a group that needs more, the assignment is even, but may move more
-    /// partitions than necessary.
-    private static let workMax = 5_000_000
+    /// The greatest number of edges that the search visits. In a group that needs more, the assignment is even, but may
+    /// move more partitions than necessary.
+    private static let maxWork = 5_000_000
 
     private struct Edge {
         var from: Int
@@ -28,8 +29,8 @@ package struct PartitionBalance: Sendable {
     private var loads: [Int]
     private var work = 0
 
-    /// - Parameter owners: the member that has each partition, by topic. It subscribes to the topic. `nobody` if the topic has no
-    /// subscriber.
+    /// - Parameter owners: the member that has each partition, by topic. It subscribes to the topic. `nobody` if the
+    ///   topic has no subscriber.
     /// - Parameter formerOwners: the owners before.
     /// - Parameter subscribers: the subscribers of each topic.
     package init(owners: [[Int]], formerOwners: [[Int]], subscribers: [[Int]], memberCount: Int) {
@@ -91,7 +92,7 @@ package struct PartitionBalance: Sendable {
         let count = node(ofLoad: (loads.max() ?? 0) + 2)
         var distances = [Int](repeating: 0, count: count)
         var before = [Int](repeating: -1, count: count)
-        while work < PartitionBalance.workMax {
+        while work < PartitionBalance.maxWork {
             work += edges.count + 1
             var hasChanged = false
             for edge in edges where distances[edge.from] + edge.cost < distances[edge.to] {
@@ -137,7 +138,9 @@ package struct PartitionBalance: Sendable {
             } else if next < node(ofLoad: 0) {
                 let topic = next - loads.count
                 let held = owners[topic].indices.filter { owners[topic][$0] == from }
-                guard let partition = held.first(where: { formerOwners[topic][$0] != from }) ?? held.last else { continue }
+                guard let partition = held.first(where: { formerOwners[topic][$0] != from }) ?? held.last else {
+                    continue
+                }
                 moves.append((topic, partition, circle[(index + 2) % circle.count]))
             }
         }

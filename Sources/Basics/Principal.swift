@@ -3,7 +3,7 @@
 /// A user, or another kind of identity. Two principals are equal only if they have the same bytes.
 package struct Principal: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The greatest length of a name, in bytes.
-    package static let nameMax = 4096
+    package static let maxName = 4096
 
     /// `User` for everybody who connects.
     package var type: String
@@ -27,7 +27,8 @@ package struct Principal: Hashable, Comparable, Sendable, CustomStringConvertibl
 
     package var description: String { "\(type):\(name)" }
 
-    /// Compares the bytes. Swift's strings are equal, too, if they encode an accented letter in two ways; as users these differ.
+    /// Compares the bytes. Swift's strings are equal, too, if they encode an accented letter in two ways; as users
+    /// these differ.
     package static func == (left: Principal, right: Principal) -> Bool {
         left.name.utf8.elementsEqual(right.name.utf8) && left.type.utf8.elementsEqual(right.type.utf8)
     }

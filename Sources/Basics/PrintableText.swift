@@ -1,5 +1,5 @@
-// Text of clients in terminals and log lines. Names of topics, groups and clients may contain control characters, which a terminal
-// would execute.
+// Text of clients in terminals and log lines. Names of topics, groups and clients may contain control characters, which
+// a terminal would execute.
 
 extension StringProtocol {
     /// The text with escapes such as `\n`, `\t`, `\u{1b}` for control characters and marks of the writing direction.

@@ -1,7 +1,8 @@
 // A dictionary whose copies share most of their memory.
 //
-// Each change of the metadata makes a new cluster image, while others still read the former one, and so it is with each change of a
-// group. A plain dictionary would copy all its elements then. This one has them in parts, and a change copies one part.
+// Each change of the metadata makes a new cluster image, while others still read the former one, and so it is with each
+// change of a group. A plain dictionary would copy all its elements then. This one has them in parts, and a change
+// copies one part.
 
 /// About as many parts as each part has elements. The elements have no order.
 @usableFromInline
@@ -28,7 +29,7 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         @inlinable _modify {
             let part = part(of: key)
             let before = parts[part].count
-            defer { recount(part, before) }
+            defer { recount(part, before: before) }
             yield &parts[part][key]
         }
     }
@@ -39,7 +40,7 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         _modify {
             let part = part(of: key)
             let before = parts[part].count
-            defer { recount(part, before) }
+            defer { recount(part, before: before) }
             // The value changes in its place, without a copy.
             yield &parts[part][key, default: value()]
         }
@@ -56,7 +57,7 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     }
 
     /// After a change of a part that had `before` elements.
-    @inlinable mutating func recount(_ part: Int, _ before: Int) {
+    @inlinable mutating func recount(_ part: Int, before: Int) {
         storedCount += parts[part].count - before
         if storedCount > 4 * parts.count * parts.count { split() }
     }
@@ -84,7 +85,8 @@ extension SharedDictionary: Equatable where Value: Equatable {
         left.count == right.count && left.changedKeys(since: right).isEmpty
     }
 
-    /// The keys that have another value than in `former`, or one in only one of both. Parts that both share cost nothing.
+    /// The keys that have another value than in `former`, or one in only one of both. Parts that both share cost
+    /// nothing.
     @inlinable
     package func changedKeys(since former: SharedDictionary) -> [Key] {
         guard parts.count == former.parts.count else {
@@ -92,7 +94,8 @@ extension SharedDictionary: Equatable where Value: Equatable {
         }
         var keys: [Key] = []
         for index in 0..<parts.count where parts[index] != former.parts[index] {
-            let (new, old) = (parts[index], former.parts[index])
+            let new = parts[index]
+            let old = former.parts[index]
             var keptCount = 0
             for (key, value) in new {
                 let before = old[key]

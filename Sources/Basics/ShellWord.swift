@@ -1,4 +1,5 @@
-// Names in commands that people copy into a shell. Clients choose the names of groups, and a shell would run what follows a semicolon.
+// Names in commands that people copy into a shell. Clients choose the names of groups, and a shell would run what
+// follows a semicolon.
 
 extension StringProtocol {
     /// The text as one word of a shell such as bash or zsh: as it is, or in quotation marks.
@@ -6,11 +7,14 @@ extension StringProtocol {
         let isPlain =
             !isEmpty
             && unicodeScalars.allSatisfy {
-                $0.properties.isAlphabetic || $0.properties.numericType != nil || "._-:/@+,=".unicodeScalars.contains($0)
+                $0.properties.isAlphabetic || $0.properties.numericType != nil
+                    || "._-:/@+,=".unicodeScalars.contains($0)
             }
         if isPlain { return String(self) }
         if printable == String(self) {
-            let parts = String(self).unicodeScalars.split(separator: "'", omittingEmptySubsequences: false).map { String($0) }
+            let parts = String(self).unicodeScalars.split(separator: "'", omittingEmptySubsequences: false).map {
+                String($0)
+            }
             return "'" + parts.joined(separator: "'\\''") + "'"
         }
         // With control characters, which no terminal should get.

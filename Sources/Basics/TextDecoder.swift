@@ -1,5 +1,6 @@
-// Conversion of text files to UTF-8, as editors, spreadsheets and shells write them: removes the byte order mark and converts
-// UTF-16. A file in another encoding is an error that names the line: otherwise its letters would silently change.
+// Conversion of text files to UTF-8, as editors, spreadsheets and shells write them: removes the byte order mark and
+// converts UTF-16. A file in another encoding is an error that names the line: otherwise its letters would silently
+// change.
 
 /// Why a file cannot be read as text.
 package struct TextEncodingError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -49,14 +50,16 @@ package struct TextDecoder: Sendable {
             encoding = try recognize()
         }
         switch encoding {
-        case .utf16(let isBigEndian): return try decodeUtf16(isBigEndian, isLast)
+        case .utf16(let isBigEndian): return try decodeUtf16(isBigEndian, isLast: isLast)
         case .utf8, nil: return try checkUtf8(isLast)
         }
     }
 
     private mutating func recognize() throws(TextEncodingError) -> Encoding {
         let head = Array(undecoded.prefix(4))
-        if head == [0xff, 0xfe, 0, 0] || head == [0, 0, 0xfe, 0xff] { throw TextEncodingError(reason: .utf32, line: 1) }
+        if head == [0xff, 0xfe, 0, 0] || head == [0, 0, 0xfe, 0xff] {
+            throw TextEncodingError(reason: .utf32, line: 1)
+        }
         if head.starts(with: [0xef, 0xbb, 0xbf]) {
             undecoded.removeFirst(3)
             return .utf8
@@ -71,7 +74,7 @@ package struct TextDecoder: Sendable {
         return .utf8
     }
 
-    private mutating func decodeUtf16(_ isBigEndian: Bool, _ isLast: Bool) throws(TextEncodingError) -> [UInt8] {
+    private mutating func decodeUtf16(_ isBigEndian: Bool, isLast: Bool) throws(TextEncodingError) -> [UInt8] {
         var text: [UInt8] = []
         text.reserveCapacity(undecoded.count)
         var position = 0

@@ -27,8 +27,8 @@ package enum TimeExpression {
         return .milliseconds(Int64(min(number * milliseconds, 9e15)))
     }
 
-    /// Parses the part after the P of an ISO 8601 duration, as far as Java's Duration supports it: days, then T and smaller
-    /// units.
+    /// Parses the part after the P of an ISO 8601 duration, as far as Java's Duration supports it: days, then T and
+    /// smaller units.
     private static func isoDuration(_ text: Substring) -> Duration? {
         let parts = text.split(separator: "T", maxSplits: 1, omittingEmptySubsequences: false)
         let units: [[(letter: Character, milliseconds: Double)]] = [
@@ -36,7 +36,8 @@ package enum TimeExpression {
         ]
         var milliseconds = 0.0
         for (part, units) in zip(parts, units) {
-            var (rest, units) = (part, units[...])
+            var rest = part
+            var units = units[...]
             while !rest.isEmpty {
                 let digits = rest.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
                 rest = rest.dropFirst(digits.count)
@@ -72,20 +73,23 @@ package enum TimeExpression {
 
     package static func calendar(_ text: String) -> Timestamp? {
         var rest = text[...]
-        guard let year = number(&rest, 4), eat(&rest, "-"), let month = number(&rest, 2), eat(&rest, "-"),
-            let day = number(&rest, 2), (1...12).contains(month), (1...dayCount(year, month)).contains(day)
+        guard let year = number(&rest, count: 4), eat(&rest, character: "-"), let month = number(&rest, count: 2),
+            eat(&rest, character: "-"),
+            let day = number(&rest, count: 2), (1...12).contains(month),
+            (1...dayCount(year, month: month)).contains(day)
         else { return nil }
-        var milliseconds = days(year, month, day) * 86_400_000
+        var milliseconds = days(year, month: month, day: day) * 86_400_000
         if rest.isEmpty { return Timestamp(milliseconds: milliseconds) }
-        guard eat(&rest, "T") || eat(&rest, " "), let hour = number(&rest, 2), eat(&rest, ":"),
-            let minute = number(&rest, 2), hour < 24, minute < 60
+        guard eat(&rest, character: "T") || eat(&rest, character: " "), let hour = number(&rest, count: 2),
+            eat(&rest, character: ":"),
+            let minute = number(&rest, count: 2), hour < 24, minute < 60
         else { return nil }
         milliseconds += hour * 3_600_000 + minute * 60_000
-        if eat(&rest, ":") {
-            guard let second = number(&rest, 2), second <= 60 else { return nil }
+        if eat(&rest, character: ":") {
+            guard let second = number(&rest, count: 2), second <= 60 else { return nil }
             milliseconds += second * 1000
         }
-        if eat(&rest, ".") {
+        if eat(&rest, character: ".") {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             guard let fraction = Int64((digits + "000").prefix(3)), !digits.isEmpty else { return nil }
             milliseconds += fraction
@@ -97,34 +101,36 @@ package enum TimeExpression {
 
     /// Returns the minutes east of UTC. The default is UTC.
     private static func zone(_ rest: inout Substring) -> Int64? {
-        if rest.isEmpty || eat(&rest, "Z") { return 0 }
+        if rest.isEmpty || eat(&rest, character: "Z") { return 0 }
         let sign: Int64 = rest.first == "-" ? -1 : 1
-        guard eat(&rest, "+") || eat(&rest, "-"), let hours = number(&rest, 2) else { return nil }
-        _ = eat(&rest, ":")
-        guard let minutes = number(&rest, 2), hours < 24, minutes < 60 else { return nil }
+        guard eat(&rest, character: "+") || eat(&rest, character: "-"), let hours = number(&rest, count: 2) else {
+            return nil
+        }
+        _ = eat(&rest, character: ":")
+        guard let minutes = number(&rest, count: 2), hours < 24, minutes < 60 else { return nil }
         return sign * (hours * 60 + minutes)
     }
 
-    private static func number(_ rest: inout Substring, _ count: Int) -> Int64? {
+    private static func number(_ rest: inout Substring, count: Int) -> Int64? {
         let digits = rest.prefix(count)
         guard digits.count == count, digits.allSatisfy({ $0.isASCII && $0.isNumber }) else { return nil }
         rest = rest.dropFirst(count)
         return Int64(digits)
     }
 
-    private static func eat(_ rest: inout Substring, _ character: Character) -> Bool {
+    private static func eat(_ rest: inout Substring, character: Character) -> Bool {
         guard rest.first == character else { return false }
         rest = rest.dropFirst()
         return true
     }
 
-    private static func dayCount(_ year: Int64, _ month: Int64) -> Int64 {
-        let next = month == 12 ? days(year + 1, 1, 1) : days(year, month + 1, 1)
-        return next - days(year, month, 1)
+    private static func dayCount(_ year: Int64, month: Int64) -> Int64 {
+        let next = month == 12 ? days(year + 1, month: 1, day: 1) : days(year, month: month + 1, day: 1)
+        return next - days(year, month: month, day: 1)
     }
 
     /// Returns the days since 1970-01-01 in the Gregorian calendar (Howard Hinnant, days_from_civil).
-    private static func days(_ year: Int64, _ month: Int64, _ day: Int64) -> Int64 {
+    private static func days(_ year: Int64, month: Int64, day: Int64) -> Int64 {
         let y = month <= 2 ? year - 1 : year
         let era = (y >= 0 ? y : y - 399) / 400
         let yearOfEra = y - era * 400

@@ -16,8 +16,8 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The id of the cluster metadata topic (KIP-631).
     public static let metadataTopic = Uuid(high: 0, low: 1)
 
-    /// A random id of version 4 (RFC 9562). Its text does not begin with a dash, so that commands do not take it for an option.
-    /// Kafka has the same rule.
+    /// A random id of version 4 (RFC 9562). Its text does not begin with a dash, so that commands do not take it for an
+    /// option. Kafka has the same rule.
     public static func random(using random: inout some RandomNumberGenerator) -> Uuid {
         while true {
             let high = random.next() & 0xffff_ffff_ffff_0fff | 0x4000

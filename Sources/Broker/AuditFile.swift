@@ -1,5 +1,5 @@
-// The file that `martlet.audit.log` names. The pool writes it, so that no loop waits for the disk. While the disk is slow, some lines are
-// held; what does not fit is counted, and the log of the node says so.
+// Writes the audit log (`martlet.audit.log`) on the thread pool, so no event loop blocks on the disk. Lines are
+// buffered while the disk is slow; lines that overflow the buffer are counted and reported in the node's log.
 
 import Bytes
 import Configuration
@@ -7,12 +7,12 @@ import Environment
 import Synchronization
 
 final class AuditFile: Sendable {
-    /// Bytes of lines that wait for the pool.
-    private static let heldMax = 1 << 20
+    /// The maximum number of bytes buffered for writing.
+    private static let maxBufferedBytes = 1 << 20
 
     private struct State {
         var lines: [UInt8] = []
-        var leftOut = 0
+        var droppedLines = 0
         var isWriting = false
         /// Nil until the first line, and after `reopen`.
         var file: (any File)?
@@ -25,25 +25,27 @@ final class AuditFile: Sendable {
     private let state = Mutex(State())
 
     /// Nil if the configuration names no file.
-    init?(_ environment: Environment, _ configuration: NodeConfiguration, _ logger: Logger) {
+    init?(_ environment: Environment, configuration: NodeConfiguration, logger: Logger) {
         guard let path = configuration["martlet.audit.log"], !path.isEmpty, path != "stderr" else { return nil }
-        (self.path, self.environment, self.logger) = (path, environment, logger)
+        self.path = path
+        self.environment = environment
+        self.logger = logger
     }
 
     func write(_ line: String) {
         let begins = state.withLock { state in
-            guard state.lines.count + line.utf8.count <= AuditFile.heldMax else {
-                state.leftOut += 1
+            guard state.lines.count + line.utf8.count <= AuditFile.maxBufferedBytes else {
+                state.droppedLines += 1
                 return false
             }
             state.lines += Array(line.utf8)
             defer { state.isWriting = true }
             return !state.isWriting
         }
-        if begins { environment.pool.run { self.writeHeldLines() } }
+        if begins { environment.pool.run { self.flushBuffer() } }
     }
 
-    /// Opens the file by its name again for the next line, after another program has moved it away.
+    /// Reopens the path on the next write, to support external log rotation.
     func reopen() {
         state.withLock { state in
             state.file = nil
@@ -53,7 +55,7 @@ final class AuditFile: Sendable {
 
     private func open() throws(FileError) -> any File {
         let reopenCount = state.withLock(\.reopenCount)
-        let file = try environment.fileSystem.open(path, .create)
+        let file = try environment.fileSystem.open(path, mode: .create)
         state.withLock { state in
             // The file may have been moved away since it was opened.
             if state.reopenCount == reopenCount { state.file = file }
@@ -61,16 +63,20 @@ final class AuditFile: Sendable {
         return file
     }
 
-    private func writeHeldLines() {
+    private func flushBuffer() {
         while true {
-            let (lines, known, leftOut) = state.withLock { state in
-                defer { (state.lines, state.leftOut) = ([], 0) }
+            let (lines, known, droppedLines) = state.withLock { state in
+                defer {
+                    state.lines = []
+                    state.droppedLines = 0
+                }
                 state.isWriting = !state.lines.isEmpty
-                return (state.lines, state.file, state.leftOut)
+                return (state.lines, state.file, state.droppedLines)
             }
-            if leftOut > 0 {
+            if droppedLines > 0 {
                 logger.warning(
-                    "broker", "the audit log lacks lines, since its disk is slow", [("file", path), ("lines", "\(leftOut)")],
+                    "broker", message: "the audit log lacks lines, since its disk is slow",
+                    fields: [("file", path), ("lines", "\(droppedLines)")],
                     atMostEvery: .seconds(60))
             }
             guard !lines.isEmpty else { return }
@@ -79,7 +85,8 @@ final class AuditFile: Sendable {
                 try file.write([ByteSlice(lines)], at: file.size())
             } catch {
                 logger.warning(
-                    "broker", "cannot write the audit log", [("file", path), ("reason", "\(error)")], atMostEvery: .seconds(60))
+                    "broker", message: "cannot write the audit log", fields: [("file", path), ("reason", "\(error)")],
+                    atMostEvery: .seconds(60))
             }
         }
     }

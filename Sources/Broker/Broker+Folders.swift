@@ -1,5 +1,5 @@
-// Reacts to log directories that fail or are cordoned: reports them to the controller, and stops the node if it cannot run
-// without one.
+// Reacts to log directories that fail or are cordoned: reports them to the controller, and stops the node if it cannot
+// run without one.
 
 import Basics
 import ClusterImage
@@ -11,26 +11,29 @@ import Synchronization
 
 extension Broker {
     /// Begins to watch the log directories. Call it before the node serves.
-    func watchFolders() {
-        // Coordinators begin when they get a view, so a late leader needs a new one.
+    func watchDirectories() {
+        // Coordinators load when a view is published, so delayed leadership requires republishing it.
         replicas.local.onDelayedLeadership.withLock { $0 = { self.replicas.reapplyImage() } }
-        for folder in replicas.local.folders {
-            folder.health.onFailure { reason in self.node.controllerLoop.post { self.folderFailed(folder, reason) } }
+        for directory in replicas.local.directories {
+            directory.health.onFailure { reason in
+                self.node.controllerLoop.post { self.directoryFailed(directory, reason: reason) }
+            }
         }
     }
 
     /// Inside the controller's loop.
-    private func folderFailed(_ folder: LogFolder, _ reason: StorageError) {
-        node.logger.error("log", "log directory is offline", [("folder", folder.path), ("reason", "\(reason)")])
-        if replicas.local.holdsMetadata(folder) || replicas.local.onlineDirectoryIds.isEmpty {
-            return halt(.folderFailed(folder.path, reason))
+    private func directoryFailed(_ directory: LogDirectory, reason: StorageError) {
+        node.logger.error(
+            "log", message: "log directory is offline", fields: [("folder", directory.path), ("reason", "\(reason)")])
+        if replicas.local.holdsMetadata(directory) || replicas.local.onlineDirectoryIds.isEmpty {
+            return halt(.directoryFailed(directory.path, reason))
         }
         replicas.reapplyImage()
-        reportOfflineFolders()
+        reportOfflineDirectories()
     }
 
     /// Reports the log directories that have failed since the registration to the controller. Inside its loop.
-    func reportOfflineFolders() {
+    func reportOfflineDirectories() {
         guard node.brokerEpoch >= 0, let lifecycle = withState({ $0.lifecycle })?.value else { return }
         let offline = Set(replicas.local.directoryIds).subtracting(replicas.local.onlineDirectoryIds).sorted()
         guard offline != lifecycle.offlineDirectories else { return }
@@ -38,9 +41,9 @@ extension Broker {
         lifecycle.sendHeartbeatNow()
     }
 
-    /// Reports the log directories that take no new replicas to the controller, if the metadata version supports this (KIP-1066).
-    /// Inside its loop.
-    func reportCordonedFolders(_ image: ClusterImage) {
+    /// Reports the log directories that take no new replicas to the controller, if the metadata version supports this
+    /// (KIP-1066). Inside its loop.
+    func reportCordonedDirectories(_ image: ClusterImage) {
         guard image.knowsCordonedDirectories, let lifecycle = withState({ $0.lifecycle })?.value else { return }
         let cordoned = replicas.local.directoryIds(named: replicas.dynamicList("cordoned.log.dirs")).sorted()
         guard cordoned != lifecycle.cordonedDirectories ?? [] else { return }

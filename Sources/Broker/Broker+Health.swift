@@ -1,5 +1,5 @@
-// What others watch a node by: its metrics, and whether it is ready for clients. For the latter its own state counts alone:
-// replicas that are missing elsewhere would take healthy nodes out of service.
+// Node metrics and readiness. Readiness depends only on local state; otherwise replicas missing elsewhere would take
+// healthy nodes out of service.
 
 import Basics
 import ClusterImage
@@ -14,8 +14,8 @@ import Replication
 import Serving
 
 extension Broker {
-    /// A sync that a topic asks for may be overdue by so much.
-    private static let syncDelayMax: Duration = .seconds(30)
+    /// How long a topic's required fsync may be overdue before the node reports not ready.
+    private static let maxSyncDelay: Duration = .seconds(30)
 
     /// Calls `completion`, on any thread, with the reason why clients should not use this node now; nil if they can.
     package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
@@ -25,19 +25,24 @@ extension Broker {
         }
         if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
         metadata.confinement.post {
-            completion(metadata.value.status.isCurrent ? nil : "the node does not reach the leader of the metadata quorum")
+            completion(
+                metadata.value.status.isCurrent ? nil : "the node does not reach the leader of the metadata quorum")
         }
     }
 
-    /// What will keep clients from using this node unless somebody acts.
+    /// Certificate problems that will block clients unless an operator intervenes.
     package var warnings: [String] { networks.encrypted.compactMap { $0.warning(at: node.wallClock) } }
 
     func logWarnings() {
-        for warning in warnings { node.logger.warning("broker", "\(warning); replace it, and send SIGHUP", isEvery: true) }
+        for warning in warnings {
+            node.logger.warning("broker", message: "\(warning); replace it, and send SIGHUP", bypassRateLimit: true)
+        }
     }
 
     /// Calls `completion` on the pool with the state that metrics read.
-    package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) { server.collectMetrics(completion) }
+    package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) {
+        server.collectMetrics(completion)
+    }
 
     private var registrationProblem: String? {
         guard node.configuration.isBroker else { return nil }
@@ -49,31 +54,34 @@ extension Broker {
     /// A rolling restart stops the next node when this one is ready, so each replica must have rejoined the ISR first.
     private var catchUpProblem: String? {
         let count = withState { $0.replicasCatchingUp?.count ?? 0 }
-        return count == 0 ? nil : "the node is catching up: \(count) of its replicas \(count == 1 ? "is" : "are") not in sync yet"
+        return count == 0
+            ? nil : "the node is catching up: \(count) of its replicas \(count == 1 ? "is" : "are") not in sync yet"
     }
 
-    /// Tracks the replicas that have not been in the ISR since the start. A replica that falls behind later does not count, because
-    /// load would otherwise take all nodes out of service together.
+    /// Tracks the replicas that have not been in the ISR since the start. A replica that falls behind later does not
+    /// count, because load would otherwise take all nodes out of service together.
     func trackCatchUp() {
         let known = withState { $0.replicasCatchingUp }
         guard known?.isEmpty != true, case let view = replicas.view, view.image.isUnfenced(node.nodeId),
             view.image.brokers[node.nodeId]?.epoch == node.brokerEpoch
         else { return }
-        let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, $0.id.partition) }).filter { id in
+        let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, partition: $0.id.partition) }).filter {
+            id in
             guard let topic = view.topic(id.topicId), let partition = topic.image.partitions[id.partition],
-                topic.replicas[id.partition]?.folder.isOffline == false
+                topic.replicas[id.partition]?.directory.isOffline == false
             else { return false }
-            return partition.leader != .none && !partition.inSync.contains(node.nodeId) && !partition.adding.contains(node.nodeId)
+            return partition.leader != .none && !partition.inSync.contains(node.nodeId)
+                && !partition.adding.contains(node.nodeId)
         }
         withState { $0.replicasCatchingUp = behind }
     }
 
     private var storageProblem: String? {
-        if let full = replicas.local.folders.first(where: \.health.isRejecting) {
+        if let full = replicas.local.directories.first(where: \.health.isRejecting) {
             return "the disk of \(full.path) is full: producers are refused"
         }
         let now = node.environment.clock.now
-        let overdue = replicas.view.replicas.first { now - ($0.syncDueAt ?? now) > Broker.syncDelayMax }
+        let overdue = replicas.view.replicas.first { now - ($0.syncDueAt ?? now) > Broker.maxSyncDelay }
         return overdue.map { "the disk does not sync: records of \($0.id) wait for it" }
     }
 }

@@ -1,5 +1,5 @@
-// Starts a node: opens the log directories, loads the metadata, opens the logs, listens, joins the quorum, registers, serves
-// clients. A stop during the start waits for its end (`Broker+Stop`).
+// Starts a node: opens the log directories, loads the metadata, opens the logs, listens, joins the quorum, registers,
+// serves clients. A stop during the start waits for its end (`Broker+Stop`).
 
 import Access
 import Administration
@@ -21,21 +21,21 @@ import Serving
 import WireProtocol
 
 extension Broker {
-    /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or when the
-    /// start has failed. Blocks while the logs are opened, so call it before the loops have other work. `onOpen` runs on
-    /// loop 0 before the node listens, and perhaps before this function returns. `onHalt` runs if the node cannot continue later:
-    /// end the process then, without `stop`.
+    /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or
+    /// when the start has failed. Blocks while the logs are opened, so call it before the loops have other work.
+    /// `onOpen` runs on loop 0 before the node listens, and perhaps before this function returns. `onHalt` runs if the
+    /// node cannot continue later: end the process then, without `stop`.
     @discardableResult
     package static func start(
-        _ environment: Environment, _ configuration: NodeConfiguration, logger: Logger,
+        _ environment: Environment, configuration: NodeConfiguration, logger: Logger,
         progress: RecoveryProgress = RecoveryProgress(), bucket: any Bucket = NoBucket(),
         onOpen: @escaping @Sendable (Broker) -> Void = { _ in }, onHalt: @escaping @Sendable (StartFailure) -> Void,
         completion: @escaping @Sendable (StartFailure?) -> Void
     ) throws(StartFailure) -> Broker {
-        for warning in configuration.warnings { logger.warning("configuration", warning) }
-        let networks = try ListenerNetworks(environment, configuration, logger)
-        let opened = try OpenedFolders(environment, configuration, logger, progress)
-        let auditFile = AuditFile(environment, configuration, logger)
+        for warning in configuration.warnings { logger.warning("configuration", message: warning) }
+        let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
+        let opened = try OpenedDirectories(environment, node: configuration, logger: logger, progress: progress)
+        let auditFile = AuditFile(environment, configuration: configuration, logger: logger)
         let isAudited = !(configuration["martlet.audit.log"] ?? "").isEmpty
         let audit = AuditLog(isConfigured: isAudited, clock: environment.clock) { [logger] line in
             if let auditFile { auditFile.write(line) } else { logger.write(line) }
@@ -43,16 +43,19 @@ extension Broker {
         networks.apply(opened.metadata.controller.image, isStart: true)
         let node = NodeContext(
             environment: environment, configuration: configuration, identity: opened.identity, logger: logger,
-            audit: audit, access: NodeAccess(configuration, audit, clock: environment.clock), security: networks)
+            audit: audit, access: NodeAccess(configuration, audit: audit, clock: environment.clock), security: networks)
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
-        let server = Server(replicas, listeners, apis: .complete, logins: try logins(node, replicas), bucket: bucket)
+        let server = Server(
+            replicas, listeners: listeners, apis: .complete, saslRules: try logins(node, replicas: replicas),
+            bucket: bucket)
         let broker = Broker(
-            node: node, replicas: replicas, listeners: listeners, server: server, networks: networks, auditFile: auditFile,
+            node: node, replicas: replicas, listeners: listeners, server: server, networks: networks,
+            auditFile: auditFile,
             onHalt: onHalt)
-        broker.watchFolders()
+        broker.watchDirectories()
         let starting = Handover(opened.metadata)
-        server.makeShards(equip: AmqpServer.equip) {
+        server.makeShards(configureQueueLoop: AmqpServer.install) {
             onOpen(broker)
             broker.startMetadata(starting.take()) { failure in
                 completion(failure)
@@ -62,14 +65,14 @@ extension Broker {
         return broker
     }
 
-    /// Returns the rules of the listeners with logins.
+    /// Returns the authentication rules for each SASL listener.
     private static func logins(
-        _ node: NodeContext, _ replicas: ReplicaService
-    ) throws(StartFailure) -> [String: LoginRules] {
-        var logins: [String: LoginRules] = [:]
+        _ node: NodeContext, replicas: ReplicaService
+    ) throws(StartFailure) -> [String: SaslListenerSettings] {
+        var logins: [String: SaslListenerSettings] = [:]
         for listener in node.configuration.listeners where node.configuration.saslListeners.contains(listener.name) {
             do throws(SecurityError) {
-                logins[listener.name] = try LoginRules(node, replicas, listener.name)
+                logins[listener.name] = try SaslListenerSettings(node, replicas: replicas, listener: listener.name)
             } catch {
                 throw .refused("the listener \(listener.name) cannot have logins: \(error)")
             }
@@ -78,11 +81,11 @@ extension Broker {
     }
 
     /// Joins the quorum and registers the node. Inside the controller's loop, once all shards exist.
-    private func startMetadata(_ metadata: LoadedMetadata, _ completion: @escaping @Sendable (StartFailure?) -> Void) {
+    private func startMetadata(_ metadata: LoadedMetadata, completion: @escaping @Sendable (StartFailure?) -> Void) {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
             endpoints = try server.listen()
-            try AmqpServer.start(replicas, listeners, queues: server.queueGroups)
+            try AmqpServer.start(replicas, listeners: listeners, queues: server.queueGroups)
         } catch {
             return completion(error)
         }
@@ -90,7 +93,8 @@ extension Broker {
         let driver = makeMetadataDriver(for: metadata)
         let controllerClient = ControllerClient(driver: driver, peers: driver.peers, random: node.environment.random)
         let lifecycle = NodeLifecycle(
-            controllerClient: controllerClient, loop: loop, node: node.configuration, description: makeRegistrationInfo(endpoints),
+            controllerClient: controllerClient, loop: loop, node: node.configuration,
+            description: makeRegistrationInfo(endpoints),
             logger: node.logger)
         lifecycle.onEpoch = { [node] epoch in node.withState { $0.brokerEpoch = epoch } }
         lifecycle.onSession = { [node] end in node.withState { $0.sessionEnd = end } }
@@ -102,12 +106,12 @@ extension Broker {
         withState { state in
             state.lifecycle = Confined(lifecycle, to: loop)
             state.membership = Confined(QuorumMembership(driver: driver, controllerClient: controllerClient), to: loop)
-            state.survey = Confined(ReleaseSurvey(node, driver: driver), to: loop)
+            state.versionDetector = Confined(NodeVersionDetector(node, driver: driver), to: loop)
         }
         replicas.connect(controllerClient)
         lifecycle.start { result in
             switch result {
-            case .success(let epoch): self.startServing(epoch, completion)
+            case .success(let epoch): self.startServing(epoch, completion: completion)
             case .failure(let failure): completion(failure)
             }
         }
@@ -123,13 +127,13 @@ extension Broker {
             logger: node.logger)
         let callbacks = MetadataDriver.Callbacks(
             publish: { image, touched, done in
-                self.replicas.publish(image, touched) {
+                self.replicas.publish(image, touched: touched) {
                     self.updateKraftVersion()
                     done()
                     let (lifecycle, membership) = self.withState { ($0.lifecycle, $0.membership) }
-                    self.reportCordonedFolders(image)
+                    self.reportCordonedDirectories(image)
                     self.networks.apply(image)
-                    self.withState { $0.survey }?.value.apply(image)
+                    self.withState { $0.versionDetector }?.value.apply(image)
                     self.updateBalance(image)
                     self.trackCatchUp()
                     lifecycle?.value.imageVisible(image)
@@ -151,43 +155,47 @@ extension Broker {
             loop: node.controllerLoop, environment: node.environment, node: node.configuration, loaded: metadata,
             snapshots: snapshots,
             peers: NodePeers(
-                on: node.controllerLoop, network: node.network(of: node.configuration.controllerListenerNames.first ?? ""),
+                on: node.controllerLoop,
+                network: node.network(of: node.configuration.controllerListenerNames.first ?? ""),
                 clientId: "node-\(node.nodeId)"),
             senderInfo: QuorumSenderInfo(
                 clusterId: node.identity.clusterId, endpoints: node.configuration.ownQuorumEndpoints,
-                fetchBytesMax: node.configuration.int("controller.quorum.fetch.max.bytes"),
-                snapshotBytesMax: node.configuration.int("controller.quorum.fetch.snapshot.max.bytes")),
+                maxFetchBytes: node.configuration.int("controller.quorum.fetch.max.bytes"),
+                maxSnapshotBytes: node.configuration.int("controller.quorum.fetch.snapshot.max.bytes")),
             incarnation: replicas.local.incarnation, logger: node.logger, access: node.access,
             forwarded: ApiTable.complete.forwarded,
             callbacks: callbacks)
     }
 
-    /// Logs that the access rules in the metadata have no effect, as when a node with an authorizer is started again without one.
-    func logUnusedRules(_ image: ClusterImage) {
+    /// Logs that the access rules in the metadata have no effect, as when a node with an authorizer is started again
+    /// without one.
+    func logUnenforcedAcls(_ image: ClusterImage) {
         guard node.access == nil, !image.accessRules.isEmpty else { return }
         node.logger.warning(
             "broker",
-            "access rules exist and are not in force: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            [("rules", "\(image.accessRules.count)")], isEvery: true)
+            message:
+                "access rules exist and are not in force: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            fields: [("rules", "\(image.accessRules.count)")], bypassRateLimit: true)
     }
 
-    /// Logs features and configuration keys in the metadata that this release does not know. They stay in the metadata and have
-    /// no effect.
+    /// Logs features and configuration keys in the metadata that this release does not know. They stay in the metadata
+    /// and have no effect.
     func logUnknownFeatures(_ image: ClusterImage) {
         let known = Set(SupportedFeatures.all.map(\.name))
         for (name, level) in image.features.sorted(by: { $0.key < $1.key }) where !known.contains(name) {
             node.logger.warning(
-                "metadata", "ignored a feature of the cluster that this release does not know",
-                [("feature", name), ("level", "\(level)")],
-                isEvery: true)
+                "metadata", message: "ignored a feature of the cluster that this release does not know",
+                fields: [("feature", name), ("level", "\(level)")],
+                bypassRateLimit: true)
         }
         let unknown = image.configurations.flatMap { resource, values in
             resource.kind == .topic ? values.keys.filter { KeyTable.topic[$0] == nil }.map { (resource.name, $0) } : []
         }
         for (topic, key) in unknown.sorted(by: <) {
             node.logger.warning(
-                "metadata", "ignored a topic configuration that this release does not know", [("topic", topic), ("key", key)],
-                isEvery: true)
+                "metadata", message: "ignored a topic configuration that this release does not know",
+                fields: [("topic", topic), ("key", key)],
+                bypassRateLimit: true)
         }
     }
 
@@ -199,38 +207,42 @@ extension Broker {
 
     /// Ends the start or the running node, since neither works without the metadata log.
     private func metadataFailed(_ failure: MetadataFailure) {
-        node.logger.error("metadata", "the metadata log has failed; the node stops", [("reason", "\(failure)")])
+        node.logger.error(
+            "metadata", message: "the metadata log has failed; the node stops", fields: [("reason", "\(failure)")])
         let isStarting = withState { $0.lifecycle }?.value.fail(.metadata(failure)) ?? false
         if !isStarting, !node.isStopping { halt(.metadata(failure)) }
     }
 
-    private func makeRegistrationInfo(_ endpoints: [RegisterBrokerRecord.BrokerEndpoint]) -> NodeLifecycle.RegistrationInfo {
+    private func makeRegistrationInfo(_ endpoints: [RegisterBrokerRecord.BrokerEndpoint])
+        -> NodeLifecycle.RegistrationInfo
+    {
         let own = node.configuration.controllerEndpoint
         return NodeLifecycle.RegistrationInfo(
             id: node.nodeId, clusterId: node.identity.clusterId, incarnation: replicas.local.incarnation,
-            endpoints: endpoints.map { BrokerRegistrationRequest.Listener($0) }, rack: node.configuration["broker.rack"],
+            endpoints: endpoints.map { BrokerRegistrationRequest.Listener($0) },
+            rack: node.configuration["broker.rack"],
             directories: replicas.local.onlineDirectoryIds,
             previousEpoch: replicas.local.claimedEpoch(),
             controllerEndpoints: [
                 ControllerRegistrationRequest.Listener(
                     name: own?.name ?? "CONTROLLER", host: own?.host ?? "127.0.0.1",
-                    port: own?.port ?? OpenedFolders.unboundControllerPort, securityProtocol: own?.protocolId ?? 0)
+                    port: own?.port ?? OpenedDirectories.unboundControllerPort, securityProtocol: own?.protocolId ?? 0)
             ])
     }
 
     /// Begins to serve clients. `epoch` is the broker epoch, -1 on a node without a broker.
-    private func startServing(_ epoch: Int64, _ completion: @escaping @Sendable (StartFailure?) -> Void) {
+    private func startServing(_ epoch: Int64, completion: @escaping @Sendable (StartFailure?) -> Void) {
         node.withState { $0.brokerEpoch = epoch }
         listeners.serve(clients: true)
-        reportOfflineFolders()
+        reportOfflineDirectories()
         logUnknownFeatures(image)
-        logUnusedRules(image)
+        logUnenforcedAcls(image)
         startPeriodicTasks()
-        // `completion` runs after the present turn of the loop.
+        // Run `completion` after the current event-loop iteration.
         node.controllerLoop.post { completion(nil) }
     }
 
-    /// Closes idle connections, and returns memory to the system that clients have needed, and need no more.
+    /// Closes idle connections and returns unused memory to the operating system.
     private func freeUnused() {
         listeners.closeIdle()
         let returnFreedMemory = node.environment.returnFreedMemory
@@ -245,12 +257,15 @@ extension Broker {
             let report = PortReport(port, of: replicas)
             let fields = [("service", port.service.rawValue), ("port", "\(port.address)")]
             node.logger.info(
-                "broker", "port \(port.address) is open", [fields[0], ("tls", "\(report.isEncrypted)"), ("access", report.access)])
+                "broker", message: "port \(port.address) is open",
+                fields: [fields[0], ("tls", "\(report.isEncrypted)"), ("access", report.access)])
             guard let problem = report.problem else { continue }
             if problem.needsDecision {
-                node.logger.error("broker", "\(problem.text); \(problem.remedy)", fields, isEvery: true)
+                node.logger.error(
+                    "broker", message: "\(problem.text); \(problem.remedy)", fields: fields, bypassRateLimit: true)
             } else {
-                node.logger.warning("broker", "\(problem.text); \(problem.remedy)", fields, isEvery: true)
+                node.logger.warning(
+                    "broker", message: "\(problem.text); \(problem.remedy)", fields: fields, bypassRateLimit: true)
             }
         }
     }
@@ -259,8 +274,8 @@ extension Broker {
         logOpenPorts()
         let open = addresses.map(\.description).joined(separator: ",")
         node.logger.info(
-            "broker", "started",
-            [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", open)])
+            "broker", message: "started",
+            fields: [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", open)])
         logWarnings()
         if !networks.encrypted.isEmpty { node.every(.seconds(86_400)) { self.logWarnings() } }
         replicas.start()

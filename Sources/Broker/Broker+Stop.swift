@@ -1,5 +1,5 @@
-// Stops a node: controlled shutdown, responses to the requests in flight, closing of the logs, markers of the clean shutdown. A
-// stop during the start waits for its end.
+// Graceful shutdown: moves leadership away, finishes in-flight requests, closes the logs and writes clean-shutdown
+// markers. A stop requested during startup is deferred until startup ends.
 
 import Basics
 import Environment
@@ -52,17 +52,18 @@ extension Broker {
         }
     }
 
-    /// Lets AMQP queues store which messages they have delivered. If that takes too long, a few more are marked as redelivered.
-    private func prepareQueueHandover(then: @escaping () -> Void) {
-        guard listeners.isServing else { return then() }
+    /// Lets AMQP queues store which messages they have delivered. If that takes too long, a few more are marked as
+    /// redelivered.
+    private func prepareQueueHandover(completion: @escaping () -> Void) {
+        guard listeners.isServing else { return completion() }
         let loop = node.controllerLoop
-        var pending: (() -> Void)? = then
+        var pending: (() -> Void)? = completion
         _ = loop.schedule(at: loop.now + .seconds(3)) { pending.take()?() }
         let finish = Confined({ pending.take()?() ?? () }, to: loop)
         let queues = server.queueGroups
         queues.confinement.post {
             let done = { loop.post { finish.value() } }
-            if let amqp = queues.value.otherProtocol { amqp.prepareHandover(done) } else { done() }
+            if let amqp = queues.value.queueFrontend { amqp.prepareHandover(done) } else { done() }
         }
     }
 
@@ -79,18 +80,18 @@ extension Broker {
             controllerClient.close()
             self.replicas.close()
             driver.peers.close()
-            self.closeLogs(Confined(driver, to: self.node.controllerLoop), completion)
+            self.closeLogs(Confined(driver, to: self.node.controllerLoop), completion: completion)
         }
     }
 
     /// The leader of a quorum with other voters resigns, so that they need not wait for an election timeout.
-    private func leaveQuorum(_ driver: MetadataDriver, _ then: @escaping () -> Void) {
-        guard driver.isActive, driver.quorum.voters.voters.count > 1 else { return then() }
-        driver.resign(then)
+    private func leaveQuorum(_ driver: MetadataDriver, completion: @escaping () -> Void) {
+        guard driver.isActive, driver.quorum.voters.voters.count > 1 else { return completion() }
+        driver.resign(completion)
     }
 
     private func closeLogs(
-        _ driver: Confined<MetadataDriver>, _ completion: @escaping @Sendable (StartFailure?) -> Void
+        _ driver: Confined<MetadataDriver>, completion: @escaping @Sendable (StartFailure?) -> Void
     ) {
         let loop = node.controllerLoop
         node.environment.pool.run {
@@ -107,7 +108,7 @@ extension Broker {
                     }
                     failures = [marker].compactMap(\.self)
                 }
-                self.finishStop(failures, completion)
+                self.finishStop(failures, completion: completion)
             }
         }
     }
@@ -121,18 +122,19 @@ extension Broker {
         }
     }
 
-    /// Reports the end of the stop. A full disk is only a warning: all records are on disk, but the next start has to check the
-    /// logs.
-    private func finishStop(_ failures: [StorageError], _ completion: (StartFailure?) -> Void) {
+    /// Reports the end of the stop. A full disk is only a warning: all records are on disk, but the next start has to
+    /// check the logs.
+    private func finishStop(_ failures: [StorageError], completion: (StartFailure?) -> Void) {
         if let failure = failures.first(where: { !$0.isOutOfResources }) { return completion(.storage(failure)) }
         let field = ("node", "\(node.nodeId)")
         if let failure = failures.first {
             node.logger.warning(
                 "broker",
-                "stopped, but the disk is too full for the markers of a clean shutdown: the next start checks the logs as after a crash",
-                [field, ("reason", "\(failure)")])
+                message:
+                    "stopped, but the disk is too full for the markers of a clean shutdown: the next start checks the logs as after a crash",
+                fields: [field, ("reason", "\(failure)")])
         } else {
-            node.logger.info("broker", "stopped", [field])
+            node.logger.info("broker", message: "stopped", fields: [field])
         }
         completion(nil)
     }

@@ -1,5 +1,12 @@
-// A node: connects the metadata, the replicas and the server, and starts and stops them. The environment is a parameter, so
-// that the simulator runs the same code.
+// A Martlet node: wires together the metadata service, the replicas and the server. All I/O goes through `Environment`,
+// so the simulator runs the same code.
+//
+// Startup loads the metadata and logs, opens the listeners, joins the quorum, registers and then serves clients.
+// Stopping performs a controlled shutdown, finishes in-flight requests and closes the logs. A stop requested during
+// startup runs when startup ends.
+//
+// A mutex guards the mutable state; start and stop complete on loop 0. If the metadata log or an essential log
+// directory fails, the node calls `onHalt` and writes no clean-shutdown markers.
 
 package import Amqp
 package import Basics
@@ -15,7 +22,7 @@ package import Security
 import Serving
 import Synchronization
 
-/// A running node. Any thread may call, unless said otherwise.
+/// A running node. Thread-safe unless noted otherwise.
 package final class Broker: Sendable {
     let node: NodeContext
     package let replicas: ReplicaService
@@ -30,7 +37,7 @@ package final class Broker: Sendable {
     struct State: Sendable {
         var lifecycle: Confined<NodeLifecycle>?
         var membership: Confined<QuorumMembership>?
-        var survey: Confined<ReleaseSurvey>?
+        var versionDetector: Confined<NodeVersionDetector>?
         /// Replicas that have not been in sync since the start; nil until the broker is unfenced.
         var replicasCatchingUp: [TopicIdPartition]?
         var loadReporter: Confined<LoadReporter>?
@@ -61,10 +68,10 @@ package final class Broker: Sendable {
 
     func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
 
-    /// Reads the files with certificates again, and opens the audit log anew. Blocks while it reads.
+    /// Reloads the certificates and reopens the audit log. Blocks on file I/O.
     package func reloadFiles() {
         auditFile?.reopen()
-        networks.readCertificates()
+        networks.reloadCertificates()
     }
 
     // MARK: For tools and tests
@@ -83,7 +90,8 @@ package final class Broker: Sendable {
         guard open.count == listeners.count else { return nil }
         return zip(listeners, open).first { $0.0.name == listener }?.1
     }
-    /// What a client in this process needs for an encrypted listener; nil if it is not encrypted. Reads the certificates.
+    /// What a client in this process needs for an encrypted listener; nil if it is not encrypted. Reads the
+    /// certificates.
     package func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
         try networks.clientEncryption(of: listener)
     }

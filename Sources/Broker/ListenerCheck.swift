@@ -7,12 +7,12 @@ import Listeners
 import Metadata
 import Serving
 
-extension OpenedFolders {
+extension OpenedDirectories {
     /// Throws if another process uses a port of the node, or if the machine does not have one of its addresses.
-    static func requireListeners(_ environment: Environment, _ node: NodeConfiguration) throws(StartFailure) {
+    static func requireListeners(_ environment: Environment, node: NodeConfiguration) throws(StartFailure) {
         for listener in node.listeners + (node.needsAmqpListeners ? node.amqpListeners : []) where listener.port != 0 {
             do throws(NetworkError) {
-                try environment.network.requireFree(node.address(of: listener))
+                try environment.network.checkAvailable(node.address(of: listener))
             } catch {
                 throw .network("\(listener.name)://\(listener.host):\(listener.port)", error)
             }

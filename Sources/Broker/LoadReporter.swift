@@ -1,10 +1,10 @@
-// Measures the load of this broker for the balance, and gives it to the active controller with a heartbeat. It exists only while
-// `martlet.balance` is not off.
+// Measures this broker's load for the balancer and reports it in heartbeats. Exists only while `martlet.balance` is
+// enabled.
 //
-// Requests count their bytes for each topic, not for each partition. So the bytes of a topic are divided among the partitions that this
-// broker leads, by the records that each has got.
+// Traffic is counted per topic, so it is split among the partitions this broker leads in proportion to their appended
+// records.
 //
-// Owner: the controller's loop. The pool measures.
+// Owner: the controller's loop. Sampling runs on the thread pool.
 
 import Balance
 import Basics
@@ -32,7 +32,8 @@ final class LoadReporter {
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.measure() }
 
     init(_ replicas: ReplicaService, send: @escaping (BalanceLoads.Load) -> Void) {
-        (self.replicas, self.send) = (replicas, send)
+        self.replicas = replicas
+        self.send = send
         measure()
     }
 
@@ -55,20 +56,21 @@ final class LoadReporter {
         let (replicas, last, loop, reporter) = (replicas, last, loop, Confined(self, to: loop))
         replicas.node.environment.pool.run {
             let sample = LoadSample(replicas)
-            let load = last.map { sample.load(since: $0, replicas) }
-            loop.post { reporter.value.report(load, sample) }
+            let load = last.map { sample.load(since: $0, service: replicas) }
+            loop.post { reporter.value.report(load, sample: sample) }
         }
     }
 
-    private func report(_ load: BalanceLoads.Load?, _ sample: LoadSample) {
+    private func report(_ load: BalanceLoads.Load?, sample: LoadSample) {
         guard !isClosed else { return }
-        (last, isMeasuring) = (sample, false)
+        last = sample
+        isMeasuring = false
         if let load { send(load) }
         timer.set(loop.now + (load == nil ? min(LoadReporter.firstDelay, interval) : interval))
     }
 }
 
-/// The counts of a broker at one moment.
+/// A snapshot of the broker's size and traffic counters.
 private struct LoadSample: Sendable {
     private struct Replica {
         var id: TopicIdPartition
@@ -81,13 +83,14 @@ private struct LoadSample: Sendable {
     private var replicas: [Replica] = []
     /// The log end offsets of the replicas that lead.
     private var ends: [TopicIdPartition: Offset] = [:]
-    /// What clients have written and read.
+    /// Bytes produced and consumed by clients, per topic.
     private var clientBytes: [ObjectIdentifier: Int] = [:]
 
     init(_ service: ReplicaService) {
         time = service.node.environment.clock.now
         for partition in service.view.replicas {
-            let (id, counts) = (TopicIdPartition(partition.topicId, partition.id.partition), partition.traffic.counts)
+            let id = TopicIdPartition(partition.topicId, partition: partition.id.partition)
+            let counts = partition.traffic.counts
             replicas.append(Replica(id: id, size: partition.log.size, counts: ObjectIdentifier(partition.traffic)))
             clientBytes[ObjectIdentifier(partition.traffic)] = counts.receivedBytes + counts.sentBytes
             if partition.leaderEpoch != nil { ends[id] = partition.log.endOffset }
@@ -113,25 +116,28 @@ private struct LoadSample: Sendable {
         return traffic
     }
 
-    func load(since former: LoadSample, _ service: ReplicaService) -> BalanceLoads.Load {
+    func load(since former: LoadSample, service: ReplicaService) -> BalanceLoads.Load {
         let traffic = traffic(since: former)
-        let disks = service.local.folders.map(\.health).filter { !$0.isOffline }.map {
+        let disks = service.local.directories.map(\.health).filter { !$0.isOffline }.map {
             (total: $0.diskBytes.load(ordering: .relaxed), free: $0.freeBytes.load(ordering: .relaxed))
         }
         let configured = service.dynamicInt(BalanceSettings.capacityKey)
         let capacity = configured > 0 ? configured : disks.reduce(0) { $0 + $1.total }
         // A new replica may get any log directory, and gets none while one is offline.
-        let isWhole = disks.count == service.local.folders.count && service.local.unopened.isEmpty
-        let room = isWhole ? disks.map { max(0, min($0.free, $0.total)) }.min() ?? 0 : 0
-        let usable = replicas.reduce(0) { $0 + $1.size } + room * disks.count
-        let largest = replicas.sorted { ($1.size, $0.id) < ($0.size, $1.id) }.prefix(BalanceLoads.replicasMax)
+        let isAllOnline = disks.count == service.local.directories.count && service.local.unopened.isEmpty
+        let freeBytesPerDisk = isAllOnline ? disks.map { max(0, min($0.free, $0.total)) }.min() ?? 0 : 0
+        let usable = replicas.reduce(0) { $0 + $1.size } + freeBytesPerDisk * disks.count
+        let largest = replicas.sorted { ($1.size, $0.id) < ($0.size, $1.id) }.prefix(BalanceLoads.maxReplicas)
         return BalanceLoads.Load {
-            ($0.capacityBytes, $0.usableBytes) = (Int64(capacity), Int64(min(capacity, usable)))
+            $0.capacityBytes = Int64(capacity)
+            $0.usableBytes = Int64(min(capacity, usable))
             $0.drain = service.node.configuration[BalanceSettings.drainKey] ?? ""
             $0.replicas = largest.map { replica in
                 BrokerHeartbeatRequest.ReplicaLoad {
-                    ($0.topicId, $0.partition) = (replica.id.topicId, replica.id.partition)
-                    ($0.size, $0.traffic) = (Int64(replica.size), traffic[replica.id] ?? -1)
+                    $0.topicId = replica.id.topicId
+                    $0.partition = replica.id.partition
+                    $0.size = Int64(replica.size)
+                    $0.traffic = traffic[replica.id] ?? -1
                 }
             }
         }
@@ -139,7 +145,7 @@ private struct LoadSample: Sendable {
 }
 
 extension Broker {
-    /// Starts or ends the balance and the reports for it, as `image` says. Inside the controller's loop.
+    /// Starts or stops the balancer and load reporting according to `image`. Runs on the controller's loop.
     func updateBalance(_ image: ClusterImage) {
         node.metadata?.value.updateBalance()
         let reporter = withState { $0.loadReporter }?.value

@@ -1,7 +1,7 @@
-// Registration, heartbeats and controlled shutdown (KIP-631): the node registers its controller and its broker, waits until its
-// own metadata shows the registration, and sends heartbeats. It serves clients when the controller has unfenced it and its own
-// metadata shows that. Before it stops, it asks the controller for a controlled shutdown, and waits until the other brokers know
-// the new leaders.
+// Registration, heartbeats and controlled shutdown (KIP-631): the node registers its controller and its broker, waits
+// until its own metadata shows the registration, and sends heartbeats. It serves clients when the controller has
+// unfenced it and its own metadata shows that. Before it stops, it asks the controller for a controlled shutdown, and
+// waits until the other brokers know the new leaders.
 //
 // Owner: the controller's loop.
 
@@ -78,15 +78,17 @@ final class NodeLifecycle {
     private var startDeadline = Instant.distantFuture
     /// Completion of `start`; nil after its call.
     private var startCompletion: ((Result<Int64, StartFailure>) -> Void)?
-    /// Called with the broker epoch of each registration. A broker that serves registers again when the controller has lost it.
+    /// Called with the broker epoch of each registration. A broker that serves registers again when the controller has
+    /// lost it.
     var onEpoch: (Int64) -> Void = { _ in }
-    /// Called with the end of the broker's session after each heartbeat that the controller has accepted. A fenced broker has none.
+    /// Called with the end of the broker's session after each heartbeat that the controller has accepted. A fenced
+    /// broker has none.
     var onSession: (Instant) -> Void = { _ in }
     /// Log directories that have failed since the registration, for the next heartbeat.
     var offlineDirectories: [Uuid] = []
     /// Log directories that take no new replicas, for the next heartbeat; nil if there never was one.
     var cordonedDirectories: [Uuid]?
-    /// Returns how many replicas this node has files for; nil if that is not known.
+    /// Returns how many replicas the open-file limit allows; nil if unknown.
     var replicaLimit: () -> Int? = { nil }
     /// For the next heartbeat alone.
     private var load: BalanceLoads.Load?
@@ -104,7 +106,8 @@ final class NodeLifecycle {
         self.logger = logger
     }
 
-    /// Registers the node. `completion` gets the broker epoch when the broker may serve clients, and -1 on a node without a broker.
+    /// Registers the node. `completion` gets the broker epoch when the broker may serve clients, and -1 on a node
+    /// without a broker.
     func start(_ completion: @escaping (Result<Int64, StartFailure>) -> Void) {
         startDeadline = loop.now + .milliseconds(node.int("initial.broker.registration.timeout.ms"))
         if node.isController { registerController() }
@@ -195,7 +198,7 @@ final class NodeLifecycle {
         switch code {
         case .duplicateBrokerRegistration:
             "another broker has this node.id, or the session of this broker's previous process has not expired yet"
-        case .clusterAuthorizationFailed: missingRightAdvice
+        case .clusterAuthorizationFailed: missingPermissionAdvice
         default: "\(code)"
         }
     }
@@ -208,7 +211,9 @@ final class NodeLifecycle {
             case .failure(let failure): "\(failure)"
             }
         if reason != lastRegistrationError {
-            logger.warning("broker", "cannot register with the controller yet; trying again", [("reason", reason)])
+            logger.warning(
+                "broker", message: "cannot register with the controller yet; trying again", fields: [("reason", reason)]
+            )
         }
         lastRegistrationError = reason
     }
@@ -225,11 +230,15 @@ final class NodeLifecycle {
         shuttingDown = Set(
             image.brokers.values.filter { $0.isShuttingDown && !$0.isFenced && $0.id != description.id }.map(\.id))
         guard case .registered(let registration) = state else { return }
-        if registration.isFenced { sendFirstHeartbeat() } else if !shuttingDown.isSubset(of: known) { sendHeartbeatNow() }
+        if registration.isFenced {
+            sendFirstHeartbeat()
+        } else if !shuttingDown.isSubset(of: known) {
+            sendHeartbeatNow()
+        }
     }
 
-    /// Completes the start when the controller and the node's own metadata have this broker as unfenced. A client that asked before
-    /// might learn of no broker at all, and some clients never ask again.
+    /// Completes the start when the controller and the node's own metadata have this broker as unfenced. A client that
+    /// asked before might learn of no broker at all, and some clients never ask again.
     private func serveIfVisible() {
         guard case .registered(let registration) = state, !registration.isFenced else { return }
         if registration.epoch == visibleUnfencedEpoch { completeStart(.success(registration.epoch)) }
@@ -237,7 +246,9 @@ final class NodeLifecycle {
 
     /// Asks the controller to unfence the broker, once the node's metadata show the registration.
     private func sendFirstHeartbeat() {
-        guard case .registered(let registration) = state, registration.isFenced, metadataEnd.rawValue > registration.epoch else {
+        guard case .registered(let registration) = state, registration.isFenced,
+            metadataEnd.rawValue > registration.epoch
+        else {
             return
         }
         if case .inFlight = registration.heartbeat { return }
@@ -273,12 +284,15 @@ final class NodeLifecycle {
         request.load = load.take()
         request.isSessionExpired = lease.hasExpired(at: sent)
         controllerClient.send(request, deadline: sent + sessionTimeout) { result in
-            guard case .registered(let registration) = self.state, case .inFlight(let isNextDue) = registration.heartbeat else {
+            guard case .registered(let registration) = self.state,
+                case .inFlight(let isNextDue) = registration.heartbeat
+            else {
                 return
             }
             self.setHeartbeat(.idle)
             if case .success(let response) = result, !response.errorCode.isError {
-                // A starting broker serves only after its metadata shows it as unfenced, and needs its session from then on.
+                // A starting broker serves only after its metadata shows it as unfenced, and needs its session from
+                // then on.
                 let required = self.isStarting ? .zero : Offset(response.metadataEnd)
                 if response.isFenced {
                     self.lease.revoke(at: self.loop.now)
@@ -287,7 +301,8 @@ final class NodeLifecycle {
                 }
             }
             self.handleHeartbeatResponse(result)
-            // The response may have ended the registration, or a broker that serves from now on may have sent a heartbeat.
+            // The response may have ended the registration, or a broker that serves from now on may have sent a
+            // heartbeat.
             guard case .registered(let registration) = self.state, case .idle = registration.heartbeat else { return }
             if isNextDue { return self.sendHeartbeat() }
             self.scheduleHeartbeat(at: max(self.loop.now, sent + interval), every: interval)
@@ -304,9 +319,9 @@ final class NodeLifecycle {
         lease.applied(upTo: metadataEnd)
     }
 
-    /// The part of the session that is left for certain while the active controller is in this process. If that has lost the other
-    /// controllers, these may have elected another one for as long as it takes the leader of a quorum to resign.
-    private func ownSession(_ interval: Duration) -> Duration {
+    /// The guaranteed session duration when the active controller is local. It deducts the time an isolated quorum
+    /// leader takes to resign, during which another may already be elected.
+    private func localSessionDuration(_ interval: Duration) -> Duration {
         max(sessionTimeout - .milliseconds(node.int("controller.quorum.fetch.timeout.ms")) * 3 / 2, interval * 2)
     }
 
@@ -318,7 +333,9 @@ final class NodeLifecycle {
             if !registration.isFenced, !self.lease.hasExpired(at: self.loop.now),
                 self.controllerClient.hasUnfenced(self.description.id)
             {
-                self.renewSession(until: self.loop.now + self.ownSession(interval), metadataEnd: self.controllerClient.committedEnd)
+                self.renewSession(
+                    until: self.loop.now + self.localSessionDuration(interval),
+                    metadataEnd: self.controllerClient.committedEnd)
                 self.scheduleHeartbeat(at: self.loop.now + interval, every: interval)
             } else {
                 self.sendHeartbeat()
@@ -346,12 +363,14 @@ final class NodeLifecycle {
         where response.errorCode == .staleBrokerEpoch || response.errorCode == .brokerIdNotRegistered:
             register()
         case .success(let response):
-            logger.warning("broker", "the controller rejected a heartbeat", [("code", "\(response.errorCode)")])
+            logger.warning(
+                "broker", message: "the controller rejected a heartbeat", fields: [("code", "\(response.errorCode)")])
         case .failure(.storage(let reason)) where isStarting && !reason.isOutOfResources: fail(.metadata("\(reason)"))
         case .failure(let failure):
             logger.warning(
-                "broker", "no controller responded to a heartbeat; without heartbeats this broker will be fenced",
-                [("reason", "\(failure)")])
+                "broker",
+                message: "no controller responded to a heartbeat; without heartbeats this broker will be fenced",
+                fields: [("reason", "\(failure)")])
         }
     }
 
@@ -362,25 +381,28 @@ final class NodeLifecycle {
         state = .registered(registration)
         serveIfVisible()
         if isStarting, !isFenced, loop.now >= startDeadline {
-            logger.warning("broker", "not serving clients yet: the log directories have not applied the metadata")
+            logger.warning(
+                "broker", message: "not serving clients yet: the log directories have not applied the metadata")
         }
         if !wasFenced, isFenced {
-            logger.warning("broker", "fenced by the controller; it leads no partition until a heartbeat unfences it")
+            logger.warning(
+                "broker", message: "fenced by the controller; it leads no partition until a heartbeat unfences it")
         }
     }
 
     // MARK: Controlled shutdown
 
-    /// Asks the controller to move all leaderships away; `completion` runs when it allows the shutdown, or after a timeout.
+    /// Asks the controller to move all leaderships away; `completion` runs when it allows the shutdown, or after a
+    /// timeout.
     func shutDown(_ completion: @escaping () -> Void) {
         let before = state
         state = .stopping
         guard case .registered(let registration) = before else { return completion() }
         if case .scheduled(let timer) = registration.heartbeat { loop.cancel(timer) }
-        requestShutdown(registration.epoch, until: loop.now + NodeLifecycle.shutdownTimeout, completion)
+        requestShutdown(registration.epoch, until: loop.now + NodeLifecycle.shutdownTimeout, completion: completion)
     }
 
-    private func requestShutdown(_ epoch: Int64, until deadline: Instant, _ completion: @escaping () -> Void) {
+    private func requestShutdown(_ epoch: Int64, until deadline: Instant, completion: @escaping () -> Void) {
         let requestDeadline = min(deadline, loop.now + NodeLifecycle.shutdownRequestTimeout)
         controllerClient.send(heartbeat(epoch, wantsShutdown: true), deadline: requestDeadline) { result in
             switch result {
@@ -389,25 +411,29 @@ final class NodeLifecycle {
                 guard self.loop.now < deadline else {
                     self.logger.warning(
                         "broker",
-                        "stopping although the controller has not allowed it in time; clients may have to find new leaders")
+                        message:
+                            "stopping although the controller has not allowed it in time; clients may have to find new leaders"
+                    )
                     return completion()
                 }
                 _ = self.loop.schedule(at: self.loop.now + NodeLifecycle.shutdownRetryDelay) {
-                    self.requestShutdown(epoch, until: deadline, completion)
+                    self.requestShutdown(epoch, until: deadline, completion: completion)
                 }
             case .success(let response) where !response.errorCode.isError: completion()
             case .failure(.timedOut):
                 // All nodes stop together, or this one cannot reach the others. Its logs are closed all the same.
                 self.logger.warning(
                     "broker",
-                    "stopping without a controlled shutdown: no controller responded, so new leaders wait for the session to expire"
+                    message:
+                        "stopping without a controlled shutdown: no controller responded, so new leaders wait for the session to expire"
                 )
                 completion()
             case .success, .failure:
-                // The logs are closed even if the metadata log takes no records, so that the next start need not check them.
+                // The logs are closed even if the metadata log takes no records, so that the next start need not check
+                // them.
                 self.logger.error(
-                    "broker", "the controlled shutdown failed; new leaders wait for the session to expire",
-                    [("reason", result.reason(\.errorCode))])
+                    "broker", message: "the controlled shutdown failed; new leaders wait for the session to expire",
+                    fields: [("reason", result.reason(\.errorCode))])
                 completion()
             }
         }

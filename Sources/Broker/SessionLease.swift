@@ -1,8 +1,9 @@
 // The time until which a broker may rely on its metadata.
 //
-// A heartbeat response alone is not enough. The broker may have been fenced and unfenced by that very heartbeat, or its metadata fetches
-// may be failing. It would then lead partitions that others have taken over, and route by outdated bindings. So a renewal takes effect
-// only when the broker has applied the metadata that the controller had committed at the time.
+// A heartbeat response alone is not enough. The broker may have been fenced and unfenced by that very heartbeat, or its
+// metadata fetches may be failing. It would then lead partitions that others have taken over, and route by outdated
+// bindings. So a renewal takes effect only when the broker has applied the metadata that the controller had committed
+// at the time.
 
 package import Basics
 
@@ -22,7 +23,8 @@ package struct SessionLease {
     /// Whether the controller may have fenced the broker since the last renewal.
     func hasExpired(at now: Instant) -> Bool { grantedEnd.map { $0 <= now } ?? false }
 
-    /// Apache Kafka and older releases send no `metadataEnd`. After an expired session, the broker then allows itself `timeout` to catch up.
+    /// Apache Kafka and older releases send no `metadataEnd`. After an expired session, the broker then allows itself
+    /// `timeout` to catch up.
     package mutating func renew(until newEnd: Instant, metadataEnd: Offset?, timeout: Duration, at now: Instant) {
         if hasExpired(at: now) { catchUpEnd = now + timeout }
         grantedEnd = newEnd

@@ -1,5 +1,5 @@
-// Formats the log directories of a node without starting it, for `martlet storage format`. `OpenedFolders` does the work, also
-// at the first start of a node.
+// Formats the log directories of a node without starting it, for `martlet storage format`. `OpenedDirectories` does the
+// work, also at the first start of a node.
 
 package import Configuration
 package import Metadata
@@ -8,33 +8,36 @@ package import Log
 
 /// The storage of a node that does not run.
 package enum Storage {
-    /// Formats the empty log directories of `node` for the cluster `clusterId` and returns their paths. Throws if one is
-    /// formatted already; with `ignoresFormatted` the others are formatted then, such as after the loss of a disk. Throws if
-    /// one without identity is not empty, or if another process uses it.
+    /// Formats the empty log directories of `node` for the cluster `clusterId` and returns their paths. Throws if one
+    /// is formatted already; with `ignoresFormatted` the others are formatted then, such as after the loss of a disk.
+    /// Throws if one without identity is not empty, or if another process uses it.
     package static func format(
-        _ environment: Environment, _ node: NodeConfiguration, clusterId: String, formation: FormatOptions,
+        _ environment: Environment, node: NodeConfiguration, clusterId: String, formation: FormatOptions,
         ignoresFormatted: Bool
     ) throws(StartFailure) -> [String] {
         if let configured = node["cluster.id"], configured != clusterId {
             throw .refused("the configuration has cluster.id \(configured), not \(clusterId)")
         }
-        let (found, failed) = try OpenedFolders.open(environment, node)
+        let (found, failed) = try OpenedDirectories.open(environment, node: node)
         if let failure = failed.first { throw .storage(failure.reason) }
-        let folders = found.map(\.folder)
+        let directories = found.map(\.folder)
         let identities = found.map(\.identity)
         if let index = identities.firstIndex(where: { $0 != nil }) {
             guard ignoresFormatted else {
-                throw .refused("\(folders[index].path) is formatted already; with --ignore-formatted only the others are formatted")
+                throw .refused(
+                    "\(directories[index].path) is formatted already; with --ignore-formatted only the others are formatted"
+                )
             }
-            return try OpenedFolders.formatOthers(found, environment, node, cluster: clusterId)
+            return try OpenedDirectories.formatOthers(found, environment: environment, node: node, cluster: clusterId)
         }
-        try OpenedFolders.requireUnused(folders)
-        _ = try OpenedFolders.format(folders, environment: environment, node: node, cluster: clusterId, formation)
-        return folders.map(\.path)
+        try OpenedDirectories.requireUnused(directories)
+        _ = try OpenedDirectories.format(
+            directories, environment: environment, node: node, cluster: clusterId, formation: formation)
+        return directories.map(\.path)
     }
 
     /// A log directory and its identity.
-    package struct Folder: Sendable {
+    package struct Directory: Sendable {
         package var path: String
         /// Nil if the directory is not formatted or does not exist.
         package var identity: MetaProperties?
@@ -43,14 +46,15 @@ package enum Storage {
     }
 
     /// Returns the log directories of `node`, also while a broker uses them.
-    package static func folders(_ environment: Environment, _ node: NodeConfiguration) -> [Folder] {
+    package static func directories(_ environment: Environment, node: NodeConfiguration) -> [Directory] {
         var paths = node.logDirectories
         if let own = node["metadata.log.dir"], !paths.contains(own) { paths.append(own) }
         return paths.map { path in
             do throws(StorageError) {
-                return Folder(path: path, identity: try MetaProperties(reading: path, environment.fileSystem))
+                return Directory(
+                    path: path, identity: try MetaProperties(reading: path, fileSystem: environment.fileSystem))
             } catch {
-                return Folder(path: path, problem: "\(error)")
+                return Directory(path: path, problem: "\(error)")
             }
         }
     }

@@ -1,13 +1,13 @@
-// Reuse of large receive blocks. New memory from the kernel costs a page fault for each 4 KiB: more than the checksum of the
-// received bytes.
+// Reuse of large receive blocks. New memory from the kernel costs a page fault for each 4 KiB: more than the checksum
+// of the received bytes.
 
 import Synchronization
 
 /// A bounded store of free blocks in power-of-two sizes.
 ///
 /// Any thread may take a block, and may drop the last reference to one.
-/// The pool keeps at most `idleBytesMax` bytes, and frees further blocks. Who owns it calls `freeUnneeded` now and then, so that it does
-/// not keep what a past load has needed.
+/// The pool keeps at most `maxIdleBytes` bytes, and frees further blocks. Who owns it calls `freeUnneeded` now and
+/// then, so that it does not keep what a past load has needed.
 @safe
 package final class BufferPool: Sendable {
     /// The size of the smallest blocks. A smaller request gets one of them.
@@ -25,9 +25,9 @@ package final class BufferPool: Sendable {
     }
 
     private let free = Mutex(Free())
-    private let idleBytesMax: Int
+    private let maxIdleBytes: Int
 
-    package init(idleBytesMax: Int) { self.idleBytesMax = idleBytesMax }
+    package init(maxIdleBytes: Int) { self.maxIdleBytes = maxIdleBytes }
 
     deinit {
         free.withLock { free in
@@ -65,7 +65,7 @@ package final class BufferPool: Sendable {
         guard let index = BufferPool.classIndex(capacity) else { return unsafe base.deallocate() }
         let address = UInt(bitPattern: base)
         let kept = free.withLock { free in
-            guard free.bytes + capacity <= idleBytesMax else { return false }
+            guard free.bytes + capacity <= maxIdleBytes else { return false }
             free.blocks[index].append(address)
             free.bytes += capacity
             return true

@@ -1,4 +1,5 @@
-// Decoding of integers, varints and slices from received bytes. Every function checks the number of remaining bytes first.
+// Decoding of integers, varints and slices from received bytes. Every function checks the number of remaining bytes
+// first.
 
 public import Basics
 
@@ -19,24 +20,25 @@ package struct ByteReader {
     @usableFromInline package var elementsLeft = Int.max
 
     /// The default limit for the memory of all arrays in one frame.
-    @usableFromInline package static let decodedBytesMax = 64 * 1024 * 1024
+    @usableFromInline package static let maxDecodedBytes = 64 * 1024 * 1024
 
-    /// A reader of `bytes`; `decodedBytesMax` bounds what `charge` accepts.
+    /// A reader of `bytes`; `maxDecodedBytes` bounds what `charge` accepts.
     @inlinable
-    package init(_ bytes: ByteSlice, decodedBytesMax: Int = ByteReader.decodedBytesMax) {
+    package init(_ bytes: ByteSlice, maxDecodedBytes: Int = ByteReader.maxDecodedBytes) {
         self.bytes = bytes
         unsafe start = unsafe bytes.start
         end = bytes.count
-        budget = decodedBytesMax
+        budget = maxDecodedBytes
     }
 
     /// Bytes read so far.
     @inlinable package var position: Int { cursor }
     @inlinable package var remaining: Int { end - cursor }
 
-    /// Counts `count` elements that take `stride` bytes of memory each. Throws if the decoded arrays get too large or too long.
+    /// Counts `count` elements that take `stride` bytes of memory each. Throws if the decoded arrays get too large or
+    /// too long.
     @inlinable
-    package mutating func charge(_ count: Int, stride: Int, _ field: StaticString) throws(DecodeError) {
+    package mutating func charge(_ count: Int, stride: Int, field: StaticString) throws(DecodeError) {
         guard count <= elementsLeft else { throw failure(.tooManyElements, field) }
         let size = count * stride
         guard size <= budget else { throw failure(.lengthTooLarge(size), field) }
@@ -46,7 +48,7 @@ package struct ByteReader {
 
     @usableFromInline
     @inline(never)
-    func truncated(_ needed: Int, _ field: StaticString) -> DecodeError {
+    func truncated(_ needed: Int, field: StaticString) -> DecodeError {
         DecodeError(.truncated(needed: needed, remaining: remaining), position: position, path: "\(field)")
     }
 
@@ -61,7 +63,7 @@ package struct ByteReader {
     package mutating func readInteger<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, _ field: StaticString
     ) throws(DecodeError) -> Value {
-        guard remaining >= MemoryLayout<Value>.size else { throw truncated(MemoryLayout<Value>.size, field) }
+        guard remaining >= MemoryLayout<Value>.size else { throw truncated(MemoryLayout<Value>.size, field: field) }
         // Safety: the size was checked just above.
         let value = unsafe Value(bigEndian: start.loadUnaligned(fromByteOffset: position, as: Value.self))
         advance(MemoryLayout<Value>.size)
@@ -89,7 +91,7 @@ package struct ByteReader {
     @inlinable
     @inline(__always)
     package mutating func readUnsignedVarlong(_ field: StaticString) throws(DecodeError) -> UInt64 {
-        guard cursor < end else { throw truncated(1, field) }
+        guard cursor < end else { throw truncated(1, field: field) }
         // Safety: the cursor was checked just above.
         let byte = unsafe start.load(fromByteOffset: cursor, as: UInt8.self)
         guard byte < 0x80 else { return try readLongVarlong(field) }
@@ -97,8 +99,8 @@ package struct ByteReader {
         return UInt64(byte)
     }
 
-    /// Returns the zigzag-encoded integer at `position`, and advances `position`. Returns nil if the integer is not complete, or
-    /// has more than three bytes; in the last three bytes of the slice, if it has more than one.
+    /// Returns the zigzag-encoded integer at `position`, and advances `position`. Returns nil if the integer is not
+    /// complete, or has more than three bytes; in the last three bytes of the slice, if it has more than one.
     @inlinable
     @inline(__always)
     package func shortVarint(at position: inout Int) -> Int? {
@@ -143,7 +145,7 @@ package struct ByteReader {
         var shift: UInt64 = 0
         var index = position
         while true {
-            guard index < end else { throw truncated(index - position + 1, field) }
+            guard index < end else { throw truncated(index - position + 1, field: field) }
             // Safety: the index was checked just above.
             let byte = unsafe start.load(fromByteOffset: index, as: UInt8.self)
             index += 1
@@ -173,35 +175,36 @@ package struct ByteReader {
 
     @inlinable
     package mutating func readUuid(_ field: StaticString) throws(DecodeError) -> Uuid {
-        guard remaining >= 16 else { throw truncated(16, field) }
+        guard remaining >= 16 else { throw truncated(16, field: field) }
         let high = try readInteger(UInt64.self, field)
         return Uuid(high: high, low: try readInteger(UInt64.self, field))
     }
 
     /// Skips the next `count` bytes.
     @inlinable
-    package mutating func skip(_ count: Int, _ field: StaticString) throws(DecodeError) {
+    package mutating func skip(_ count: Int, field: StaticString) throws(DecodeError) {
         guard count >= 0 else { throw failure(.negativeLength(count), field) }
-        guard count <= remaining else { throw truncated(count, field) }
+        guard count <= remaining else { throw truncated(count, field: field) }
         advance(count)
     }
 
     /// The next `count` bytes as a view.
     @inlinable
-    package mutating func readSlice(_ count: Int, _ field: StaticString) throws(DecodeError) -> ByteSlice {
+    package mutating func readSlice(_ count: Int, field: StaticString) throws(DecodeError) -> ByteSlice {
         guard count >= 0 else { throw failure(.negativeLength(count), field) }
-        guard count <= remaining else { throw truncated(count, field) }
+        guard count <= remaining else { throw truncated(count, field: field) }
         let slice = bytes[position..<position + count]
         advance(count)
         return slice
     }
 
     /// The next `count` bytes as text, which must be UTF-8.
-    package mutating func readText(_ count: Int, _ field: StaticString) throws(DecodeError) -> String {
+    package mutating func readText(_ count: Int, field: StaticString) throws(DecodeError) -> String {
         guard count >= 0 else { throw failure(.negativeLength(count), field) }
-        guard count <= remaining else { throw truncated(count, field) }
+        guard count <= remaining else { throw truncated(count, field: field) }
         // Safety: the count was checked just above, and the text is copied before the span ends.
-        let bytes = unsafe Span<UInt8>(_unsafeStart: (start + position).assumingMemoryBound(to: UInt8.self), count: count)
+        let bytes = unsafe Span<UInt8>(
+            _unsafeStart: (start + position).assumingMemoryBound(to: UInt8.self), count: count)
         guard let text = try? UTF8Span(validating: bytes) else { throw failure(.invalidText, field) }
         advance(count)
         return String(copying: text)

@@ -67,8 +67,8 @@ package struct ByteSlice: Sendable {
         return unsafe Value(bigEndian: start.loadUnaligned(fromByteOffset: position, as: Value.self))
     }
 
-    /// Overwrites the big-endian integer at `position`. No other thread may read these bytes at the same time. The writer of a
-    /// partition calls this between validation and append, for fields that the checksum does not cover.
+    /// Overwrites the big-endian integer at `position`. No other thread may read these bytes at the same time. The
+    /// writer of a partition calls this between validation and append, for fields that the checksum does not cover.
     @inlinable
     package func patch<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value, at position: Int) {
         precondition(position >= 0 && position <= count - MemoryLayout<Value>.size, "patch outside of the slice")

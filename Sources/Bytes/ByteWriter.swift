@@ -1,5 +1,5 @@
-// Encoding of responses and requests. The caller knows the size beforehand, so one block is enough. Large slices and file regions
-// are added without a copy.
+// Encoding of responses and requests. The caller knows the size beforehand, so one block is enough. Large slices and
+// file regions are added without a copy.
 
 public import Basics
 
@@ -9,15 +9,15 @@ public import Basics
 @usableFromInline
 package struct ByteWriter: ~Copyable {
     /// Slices up to this size are copied, which costs less than another piece to send.
-    package static let copiedSpliceMax = 1024
+    package static let maxCopiedSplice = 1024
 
     @usableFromInline var memory: Memory
     // Safety: the start of `memory`, kept alive by this value.
     @usableFromInline var start: UnsafeMutableRawPointer
     @usableFromInline var capacity: Int
     @usableFromInline var used = 0
-    @usableFromInline var pieceStart = 0
-    @usableFromInline var pieces: [Outgoing] = []
+    @usableFromInline var chunkStart = 0
+    @usableFromInline var chunks: [Outgoing] = []
     // Bytes in earlier blocks and in added pieces.
     @usableFromInline var before = 0
     /// The codes that `writeErrorCode` wrote, without zeros.
@@ -29,9 +29,12 @@ package struct ByteWriter: ~Copyable {
     /// A writer whose first block has `capacity` bytes. It grows if more is written.
     package init(capacity: Int) { self.init(Memory(capacity: max(capacity, 16))) }
 
-    /// The same with `spare` for its block, if that is large enough and nothing refers to it any more. Else a new block becomes the spare.
+    /// The same with `spare` for its block, if that is large enough and nothing refers to it any more. Else a new block
+    /// becomes the spare.
     package init(capacity: Int, reusing spare: inout Memory) {
-        if spare.capacity < capacity || !isKnownUniquelyReferenced(&spare) { spare = Memory(capacity: max(capacity, 16)) }
+        if spare.capacity < capacity || !isKnownUniquelyReferenced(&spare) {
+            spare = Memory(capacity: max(capacity, 16))
+        }
         self.init(spare)
     }
 
@@ -48,7 +51,7 @@ package struct ByteWriter: ~Copyable {
 
     @usableFromInline
     mutating func grow(_ length: Int) {
-        let pending = ByteSlice(memory, offset: pieceStart, count: used - pieceStart)
+        let pending = ByteSlice(memory, offset: chunkStart, count: used - chunkStart)
         let next = Memory(capacity: max(memory.capacity * 2, pending.count + length))
         next.copy(pending, to: 0)
         memory = next
@@ -56,7 +59,7 @@ package struct ByteWriter: ~Copyable {
         capacity = next.capacity
         before += used - pending.count
         used = pending.count
-        pieceStart = 0
+        chunkStart = 0
     }
 
     @inlinable
@@ -141,9 +144,9 @@ package struct ByteWriter: ~Copyable {
 
     /// Appends `slice` without a copy if it is large.
     package mutating func splice(_ slice: ByteSlice) {
-        if slice.count <= ByteWriter.copiedSpliceMax { return write(slice) }
-        endPiece()
-        pieces.append(.bytes(slice))
+        if slice.count <= ByteWriter.maxCopiedSplice { return write(slice) }
+        endChunk()
+        chunks.append(.bytes(slice))
         before += slice.count
     }
 
@@ -151,32 +154,32 @@ package struct ByteWriter: ~Copyable {
     package mutating func splice(_ region: FileRegion) {
         guard region.count > 0 else { return }
         // For what lies before the region and behind it.
-        if pieces.isEmpty { pieces.reserveCapacity(3) }
-        endPiece()
-        pieces.append(.file(region))
+        if chunks.isEmpty { chunks.reserveCapacity(3) }
+        endChunk()
+        chunks.append(.file(region))
         before += region.count
     }
 
-    private mutating func endPiece() {
-        guard used > pieceStart else { return }
-        pieces.append(.bytes(ByteSlice(memory, offset: pieceStart, count: used - pieceStart)))
-        pieceStart = used
+    private mutating func endChunk() {
+        guard used > chunkStart else { return }
+        chunks.append(.bytes(ByteSlice(memory, offset: chunkStart, count: used - chunkStart)))
+        chunkStart = used
     }
 
     /// Everything that was written, as pieces in order.
     package consuming func finish() -> [Outgoing] {
-        endPiece()
-        return pieces
+        endChunk()
+        return chunks
     }
 
     /// Everything that was written, as one slice. Added slices are copied; a file region must not have been added.
     package consuming func finishSlice() -> ByteSlice {
-        if pieces.isEmpty { return ByteSlice(memory, offset: 0, count: used) }
-        endPiece()
+        if chunks.isEmpty { return ByteSlice(memory, offset: 0, count: used) }
+        endChunk()
         let joined = Memory(capacity: count)
         var position = 0
-        for piece in pieces {
-            guard case .bytes(let slice) = piece else { preconditionFailure("a file region has no bytes here") }
+        for chunk in chunks {
+            guard case .bytes(let slice) = chunk else { preconditionFailure("a file region has no bytes here") }
             joined.copy(slice, to: position)
             position += slice.count
         }

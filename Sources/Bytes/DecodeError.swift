@@ -44,7 +44,9 @@ package struct DecodeError: Error, Equatable, Sendable, CustomStringConvertible 
         DecodeError(reason, position: position, path: path.isEmpty ? outer : "\(outer).\(path)")
     }
 
-    @usableFromInline package var description: String { "\(reason), at byte \(position)\(path.isEmpty ? "" : " in \(path)")" }
+    @usableFromInline package var description: String {
+        "\(reason), at byte \(position)\(path.isEmpty ? "" : " in \(path)")"
+    }
 }
 
 extension DecodeError.Reason: CustomStringConvertible {
@@ -53,7 +55,8 @@ extension DecodeError.Reason: CustomStringConvertible {
         case .truncated(let needed, let remaining):
             "\(needed) \(needed == 1 ? "byte is" : "bytes are") needed and \(remaining) \(remaining == 1 ? "is" : "are") left"
         case .negativeLength(let length): "the length \(length) is negative"
-        case .lengthTooLarge(let length): "the length \(length) is above the limit, or more than the rest of the data allows"
+        case .lengthTooLarge(let length):
+            "the length \(length) is above the limit, or more than the rest of the data allows"
         case .tooManyElements: "the lists have too many elements"
         case .varintTooLong: "a variable-length number has too many bytes"
         case .invalidText: "the text is not valid UTF-8"

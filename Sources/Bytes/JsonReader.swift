@@ -45,7 +45,7 @@ package struct JsonError: Error, CustomStringConvertible {
 
 /// Parses one JSON value.
 package struct JsonReader {
-    private static let depthMax = 64
+    private static let maxDepth = 64
     private let bytes: ByteSlice
     private var position = 0
 
@@ -76,20 +76,22 @@ package struct JsonReader {
     }
 
     private mutating func value(depth: Int) throws(JsonError) -> JsonValue {
-        guard depth < JsonReader.depthMax else { throw failure("the JSON value has more than \(JsonReader.depthMax) levels") }
+        guard depth < JsonReader.maxDepth else {
+            throw failure("the JSON value has more than \(JsonReader.maxDepth) levels")
+        }
         skipSpace()
         switch next {
         case UInt8(ascii: "{"): return try object(depth)
         case UInt8(ascii: "["): return try array(depth)
         case UInt8(ascii: "\""): return .string(try string())
-        case UInt8(ascii: "t"): return try word("true", .bool(true))
-        case UInt8(ascii: "f"): return try word("false", .bool(false))
-        case UInt8(ascii: "n"): return try word("null", .null)
+        case UInt8(ascii: "t"): return try word("true", value: .bool(true))
+        case UInt8(ascii: "f"): return try word("false", value: .bool(false))
+        case UInt8(ascii: "n"): return try word("null", value: .null)
         default: return try number()
         }
     }
 
-    private mutating func word(_ word: String, _ value: JsonValue) throws(JsonError) -> JsonValue {
+    private mutating func word(_ word: String, value: JsonValue) throws(JsonError) -> JsonValue {
         for character in word.utf8 {
             guard next == character else { throw failure("expected a JSON value") }
             position += 1

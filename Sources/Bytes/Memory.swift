@@ -1,8 +1,8 @@
 // Blocks of raw memory with shared ownership. All received, encoded and read bytes are in such blocks.
 //
-// This is one of the few files with unsafe pointers. The rules that make the blocks safe: only the creator of a block writes to it,
-// before it hands out a slice (functions named `patch` are the exceptions, and say who may call them); every access is checked
-// against the capacity; the last reference frees the block, or returns it to its pool.
+// This is one of the few files with unsafe pointers. The rules that make the blocks safe: only the creator of a block
+// writes to it, before it hands out a slice (functions named `patch` are the exceptions, and say who may call them);
+// every access is checked against the capacity; the last reference frees the block, or returns it to its pool.
 
 /// A block of memory, freed with its last reference.
 ///
@@ -41,7 +41,7 @@ package final class Memory: Sendable {
     /// that no slice handed out covers.
     @inlinable
     package func withMutableBytes<Result, Failure: Error>(
-        in range: Range<Int>, _ body: (UnsafeMutableRawBufferPointer) throws(Failure) -> Result
+        in range: Range<Int>, body: (UnsafeMutableRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {
         precondition(range.lowerBound >= 0 && range.upperBound <= capacity, "range outside of the block")
         // Safety: the range was checked against the capacity just above.

@@ -39,9 +39,9 @@ extension [Outgoing] {
     /// The bytes of all pieces.
     package var byteCount: Int {
         // A span, since an iterator copies each element.
-        let pieces = span
+        let chunks = span
         var count = 0
-        for index in pieces.indices { count += pieces[index].count }
+        for index in chunks.indices { count += chunks[index].count }
         return count
     }
 }

@@ -24,7 +24,7 @@ package struct AnnouncedVersions: Hashable, Sendable {
 }
 
 extension ApiKey {
-    /// The highest stable version. Brokers accept unstable versions only when they are configured so; version 6 of InitProducerId
-    /// is unstable (KIP-939).
+    /// The highest stable version. Brokers accept unstable versions only when they are configured so; version 6 of
+    /// InitProducerId is unstable (KIP-939).
     fileprivate var latestStable: Int16 { self == .initProducerId ? 5 : .max }
 }

@@ -1,4 +1,4 @@
-// The delay between attempts grows exponentially. Jitter is for what many clients or nodes repeat at once, such as connecting.
+// Exponential retry backoff. Use jitter for operations that many clients or nodes retry at once, such as connecting.
 
 /// Computes the delay before each retry.
 package struct Backoff: Sendable {
@@ -10,9 +10,14 @@ package struct Backoff: Sendable {
     /// Consecutive failures.
     package private(set) var failures = 0
 
-    /// The delay starts at `lowest`, grows by `growthPercent` with each failure and ends at `highest`. By default it doubles.
-    package init(from lowest: Duration = .milliseconds(50), to highest: Duration = .seconds(1), growthPercent: Int = 100) {
-        (self.lowest, self.highest, self.growthPercent) = (min(lowest, highest), highest, growthPercent)
+    /// The delay starts at `lowest`, grows by `growthPercent` with each failure and ends at `highest`. By default it
+    /// doubles.
+    package init(
+        from lowest: Duration = .milliseconds(50), to highest: Duration = .seconds(1), growthPercent: Int = 100
+    ) {
+        self.lowest = min(lowest, highest)
+        self.highest = highest
+        self.growthPercent = growthPercent
         delay = self.lowest
     }
 
@@ -32,5 +37,8 @@ package struct Backoff: Sendable {
     }
 
     /// Records a success.
-    package mutating func reset() { (delay, failures) = (lowest, 0) }
+    package mutating func reset() {
+        delay = lowest
+        failures = 0
+    }
 }

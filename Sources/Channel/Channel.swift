@@ -1,11 +1,11 @@
-// One outgoing connection to a broker or controller. It connects, negotiates API versions, sends requests and matches the
-// responses to them.
+// One outgoing connection to a broker or controller. It connects, negotiates API versions, sends requests and matches
+// the responses to them.
 //
 //     connecting -> negotiating -> ready -> closed      (each state may change to closed directly)
 //
-// Requests wait until the channel is ready. The numbers of waiting and in-flight requests and the unsent bytes have limits. A
-// channel is one connection: when it has closed, its owner makes a new channel after a backoff. Owner: its event loop. The
-// negotiation is in `Channel+Setup`.
+// Requests wait until the channel is ready. The numbers of waiting and in-flight requests and the unsent bytes have
+// limits. A channel is one connection: when it has closed, its owner makes a new channel after a backoff. Owner: its
+// event loop. The negotiation is in `Channel+Setup`.
 
 import Basics
 package import Bytes
@@ -18,7 +18,7 @@ package final class Channel: TransportHandler {
         case connecting, negotiating, ready, closed
     }
 
-    /// After the channel is closed, unsent requests without a response may take this long to leave.
+    /// How long a closed channel may keep flushing requests that expect no response.
     private static let flushTimeout: Duration = .seconds(10)
 
     /// A request that was not sent yet.
@@ -36,8 +36,8 @@ package final class Channel: TransportHandler {
     package internal(set) var announced: AnnouncedVersions?
     /// Called once, when the channel is ready.
     package var onReady: (() -> Void)?
-    /// Called once, when the peer has responded to a request of the ready channel. Before a login that a listener wants, a peer
-    /// responds only to the setup.
+    /// Called once, on the first response after the channel is ready. A listener that requires authentication responds
+    /// to version negotiation even without it, so readiness alone does not prove access.
     package var onFirstResponse: (() -> Void)?
     package private(set) var hasResponse = false
     /// Called once, when the channel has closed, before its requests fail.
@@ -61,7 +61,7 @@ package final class Channel: TransportHandler {
         self.loop = loop
         self.network = network
         self.settings = settings
-        assembler = FrameAssembler(lengthMax: settings.responseBytesMax, buffers: loop.buffers)
+        assembler = FrameAssembler(maxLength: settings.maxResponseBytes, buffers: loop.buffers)
     }
 
     /// Requests that were not sent yet or have no response.
@@ -69,13 +69,15 @@ package final class Channel: TransportHandler {
 
     // MARK: Sending
 
-    /// Sends `request` and calls `completion` with the response, never before this function returns. A response with an error
-    /// code is a success here.
+    /// Sends `request` and calls `completion` with the response, never before this function returns. A response with an
+    /// error code is a success here.
     ///
-    /// - Parameter idleTimeout: time in which the peer must send some bytes; a large response may take up to `timeout`.
-    /// - Parameter requiresAllFields: if the negotiated version lacks a field that the request needs, the request fails as `unsupported`
-    /// and is not sent.
-    /// - Parameter carriedKey: the API of a request inside of this one. A peer without it gets nothing, and the request fails as `unsupported`.
+    /// - Parameter idleTimeout: The longest time without bytes from the peer. A large response may still take up to
+    ///   `timeout`.
+    /// - Parameter requiresAllFields: If true and the negotiated version lacks a field that the request needs, the
+    ///   request fails as `unsupported` without being sent.
+    /// - Parameter carriedKey: The API of a request embedded in this one. If the peer does not support it, the request
+    ///   fails as `unsupported` without being sent.
     package func send<Request: RequestMessage>(
         _ request: Request, timeout: Duration, idleTimeout: Duration? = nil, requiresAllFields: Bool = false,
         carriedKey: ApiKey? = nil, completion: @escaping (Result<Request.Response, ChannelError>) -> Void
@@ -83,18 +85,21 @@ package final class Channel: TransportHandler {
         let deadline = loop.now + timeout
         enqueue(
             Queued(deadline: deadline, apiKey: Request.apiKey) { channel, announced in
-                if let carriedKey, announced[carriedKey] == nil { return completion(.failure(.unsupported(carriedKey))) }
+                if let carriedKey, announced[carriedKey] == nil {
+                    return completion(.failure(.unsupported(carriedKey)))
+                }
                 guard let version = announced.pick(Request.self),
                     !requiresAllFields || request.unsupportedField(version: version) == nil
                 else { return completion(.failure(.unsupported(Request.apiKey))) }
-                channel.transmit(request, version: version, deadline: deadline, idleTimeout: idleTimeout, completion)
+                channel.transmit(
+                    request, version: version, deadline: deadline, idleTimeout: idleTimeout, completion: completion)
             } fail: {
                 completion(.failure($0))
             })
     }
 
-    /// Sends a request that has no response, such as Produce with acks=0. `completion` is called when the connection has taken
-    /// the request, with nil or an error.
+    /// Sends a request that has no response, such as Produce with acks=0. `completion` is called when the connection
+    /// has taken the request, with nil or an error.
     package func sendWithoutResponse<Request: RequestMessage>(
         _ request: Request, timeout: Duration, completion: @escaping (ChannelError?) -> Void
     ) {
@@ -117,7 +122,7 @@ package final class Channel: TransportHandler {
         if state == .closed {
             return loop.runNext { queued.fail(.closed(self.address, .closedHere)) }
         }
-        guard queue.count < settings.queuedMax else { return loop.runNext { queued.fail(.full) } }
+        guard queue.count < settings.maxQueued else { return loop.runNext { queued.fail(.full) } }
         queue.append(queued)
         wake(at: queued.deadline)
         scheduleSending()
@@ -132,30 +137,32 @@ package final class Channel: TransportHandler {
     /// Sends waiting requests up to the limits.
     private func sendQueued() {
         isScheduled = false
-        while !queue.isEmpty, state == .ready, let announced, inFlight.count < settings.inFlightMax,
-            (transport?.unsentCount ?? 0) < settings.unsentMax
+        while !queue.isEmpty, state == .ready, let announced, inFlight.count < settings.maxInFlight,
+            (transport?.unsentCount ?? 0) < settings.maxUnsent
         {
-            // The request leaves the queue first: its completion may close the channel, and that fails all queued requests.
+            // The request leaves the queue first: its completion may close the channel, and that fails all queued
+            // requests.
             queue.removeFirst().begin(self, announced)
         }
     }
 
     func transmit<Request: RequestMessage>(
         _ request: Request, version: Int16, deadline: Instant, idleTimeout: Duration?,
-        _ completion: @escaping (Result<Request.Response, ChannelError>) -> Void
+        completion: @escaping (Result<Request.Response, ChannelError>) -> Void
     ) {
         let id = inFlight.makeCorrelationId()
         let address = address
         inFlight.add(
-            Request.apiKey, version: version, correlationId: id, deadline: deadline, idleTimeout: idleTimeout, now: loop.now
+            Request.apiKey, version: version, correlationId: id, deadline: deadline, idleTimeout: idleTimeout,
+            now: loop.now
         ) { [weak self] frame, version in
             switch frame {
             case .failure(let error): completion(.failure(error))
             case .success(let frame):
                 do throws(DecodeError) {
-                    completion(.success(try Channel.decode(Request.Response.self, frame, version: version)))
+                    completion(.success(try Channel.decode(Request.Response.self, frame: frame, version: version)))
                 } catch {
-                    let failure = ChannelError.malformed(address, error)
+                    let failure = ChannelError.malformed(address, error: error)
                     completion(.failure(failure))
                     self?.close(failure)
                 }
@@ -166,7 +173,7 @@ package final class Channel: TransportHandler {
     }
 
     static func decode<Response: ResponseMessage>(
-        _ type: Response.Type, _ frame: ByteSlice, version: Int16
+        _ type: Response.Type, frame: ByteSlice, version: Int16
     ) throws(DecodeError) -> Response {
         var reader = ByteReader(frame)
         _ = try ResponseHeader(from: &reader, version: Response.apiKey.responseHeaderVersion(version))
@@ -217,15 +224,16 @@ package final class Channel: TransportHandler {
 
     package func sent() { scheduleSending() }
 
-    // MARK: Time
+    // MARK: Timeouts
 
     func wake(at instant: Instant) {
         if state != .closed { timer.set(instant) }
     }
 
-    /// The error of a request that was not sent in time. What the peer has not done is the connection, or the response to the setup.
-    private func silence(of key: ApiKey) -> ChannelError {
-        guard transport != nil else { return .unreachable(address, NetworkError(.timedOut, "connect")) }
+    /// The error for a request that timed out before being sent. It names the stage that stalled, such as connecting or
+    /// version negotiation.
+    private func timeoutError(of key: ApiKey) -> ChannelError {
+        guard transport != nil else { return .unreachable(address, NetworkError(.timedOut, operation: "connect")) }
         return .timedOut(address, state == .negotiating ? .apiVersions : key)
     }
 
@@ -234,7 +242,7 @@ package final class Channel: TransportHandler {
         let now = loop.now
         while let index = queue.firstIndex(where: { $0.deadline <= now }) {
             let late = queue.remove(at: index)
-            late.fail(silence(of: late.apiKey))
+            late.fail(timeoutError(of: late.apiKey))
         }
         if let late = inFlight.removeOverdue(at: now) {
             // Responses arrive in order, so later requests on this connection would fail, too.
@@ -245,10 +253,12 @@ package final class Channel: TransportHandler {
         if next < .distantFuture { wake(at: next) }
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
     package func closed(_ reason: CloseReason) {
-        guard !hasResponse, reason.isByPeer, let first = inFlight.oldestKey else { return end(.closed(address, reason)) }
+        guard !hasResponse, reason.isByPeer, let first = inFlight.oldestKey else {
+            return end(.closed(address, reason))
+        }
         end(.unanswered(address, first))
     }
 
@@ -264,12 +274,15 @@ package final class Channel: TransportHandler {
         timer.cancel()
         if let setupTimer { loop.cancel(setupTimer) }
         setupTimer = nil
-        // The owner may repeat requests without a response on another connection. Their old bytes must not arrive after that.
+        // Don't flush while requests await responses: the owner may retry them on another connection, and the originals
+        // must not arrive afterward.
         let mayFlush = inFlight.count == 0 && error == .closed(address, .closedHere)
         if mayFlush, let transport {
             transport.closeAfterSending()
             // The peer may have stopped reading.
-            if transport.unsentCount > 0 { _ = loop.schedule(at: loop.now + Channel.flushTimeout) { transport.close() } }
+            if transport.unsentCount > 0 {
+                _ = loop.schedule(at: loop.now + Channel.flushTimeout) { transport.close() }
+            }
         } else {
             transport?.close()
         }

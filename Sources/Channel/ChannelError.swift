@@ -10,12 +10,13 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
     case unreachable(SocketAddress, NetworkError)
     /// The connection closed before the response arrived. The peer may have handled the request.
     case closed(SocketAddress, CloseReason)
-    /// The peer closed the connection instead of its first response: to ApiVersions, or to the first request after it. It may want
-    /// TLS or a login.
+    /// The peer closed the connection instead of responding to ApiVersions or to the first request after it. It may
+    /// require TLS or authentication.
     case unanswered(SocketAddress, ApiKey)
     /// The response did not arrive in time. The peer may have handled the request. The channel closes.
     case timedOut(SocketAddress, ApiKey)
-    /// The peer does not support the API in any version that this client can use for the request. The request was not sent.
+    /// The peer does not support the API in any version that this client can use for the request. The request was not
+    /// sent.
     case unsupported(ApiKey)
     /// The queue of the channel is full. The request was not sent.
     case full
@@ -30,17 +31,17 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Whether the peer does not want this client as it is. Time does not mend that.
+    /// Whether the peer rejects this client's configuration, which waiting will not fix.
     package var isRejection: Bool {
         // A proxy without a broker behind it closes connections before any response, too.
-        if case .unanswered(_, let key) = self { key != .apiVersions } else { isRefusedLogin || isInsecure }
+        if case .unanswered(_, let key) = self { key != .apiVersions } else { isAuthenticationFailure || isTlsFailure }
     }
 
-    /// Whether a login was refused.
-    package var isRefusedLogin: Bool { networkError?.kind == .notAuthenticated }
+    /// Whether authentication failed.
+    package var isAuthenticationFailure: Bool { networkError?.kind == .notAuthenticated }
 
     /// Whether one side has refused the certificate of the other, or they cannot agree on encryption.
-    package var isInsecure: Bool { networkError?.kind == .insecure }
+    package var isTlsFailure: Bool { networkError?.kind == .insecure }
 
     private var networkError: NetworkError? {
         switch self {
@@ -54,7 +55,8 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
         case .unreachable(let address, let error): "cannot connect to \(address): \(error)"
         case .closed(let address, .closedHere): "the connection to \(address) was closed"
         case .closed(let address, .endOfStream): "\(address) closed the connection"
-        case .closed(let address, .failed(let error)) where isRefusedLogin || isInsecure: "\(address): \(error)"
+        case .closed(let address, .failed(let error)) where isAuthenticationFailure || isTlsFailure:
+            "\(address): \(error)"
         case .closed(let address, .failed(let error)): "the connection to \(address) failed: \(error)"
         case .unanswered(let address, let key): "\(address) closed the connection instead of responding to \(key)"
         case .timedOut(let address, let key): "\(address) did not respond to \(key) in time"
@@ -66,7 +68,7 @@ package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension ChannelError {
-    static func malformed(_ address: SocketAddress, _ error: DecodeError) -> ChannelError {
+    static func malformed(_ address: SocketAddress, error: DecodeError) -> ChannelError {
         .malformed(address, "\(error)")
     }
 }

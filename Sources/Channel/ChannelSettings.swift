@@ -10,13 +10,13 @@ package struct ChannelSettings: Sendable {
     package var softwareName = "martlet"
     package var softwareVersion = programVersion
     /// Limit of requests in flight. Further requests wait.
-    package var inFlightMax = 16
+    package var maxInFlight = 16
     /// Limit of waiting requests. Further requests fail with `ChannelError.full`.
-    package var queuedMax = 1024
+    package var maxQueued = 1024
     /// Limit of unsent bytes. Above it, requests wait.
-    package var unsentMax = 8 << 20
+    package var maxUnsent = 8 << 20
     /// Limit of the size of a response. The channel closes when a response is larger.
-    package var responseBytesMax = 256 << 20
+    package var maxResponseBytes = 256 << 20
     /// Limit of the time from `open` until the channel is ready.
     package var setupTimeout = Duration.seconds(10)
     /// Counts what the channel sends and receives.

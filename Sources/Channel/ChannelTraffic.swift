@@ -1,4 +1,4 @@
-// What channels send and receive, for metrics.
+// Request, response and byte counters for outgoing connections, used by metrics.
 
 import Synchronization
 

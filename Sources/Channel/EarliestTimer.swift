@@ -10,7 +10,7 @@ package final class EarliestTimer {
     private var token: TimerToken?
     private var instant = Instant.distantFuture
 
-    package init(on loop: any EventLoop, _ onFire: @escaping () -> Void) {
+    package init(on loop: any EventLoop, onFire: @escaping () -> Void) {
         self.loop = loop
         self.onFire = onFire
     }

@@ -1,7 +1,7 @@
 // The requests of one connection that have no response yet, as a plain value.
 //
-// A broker responds in the order of the requests. A response whose correlation id is not that of the oldest request is a
-// violation of the protocol.
+// A broker responds in the order of the requests. A response whose correlation id is not that of the oldest request is
+// a violation of the protocol.
 
 import Basics
 import Bytes
@@ -42,7 +42,7 @@ struct InFlightRequests {
     /// Adds a request. `idleTimeout` is the time, from `now` on, in which the peer must send some bytes.
     mutating func add(
         _ apiKey: ApiKey, version: Int16, correlationId: Int32, deadline: Instant, idleTimeout: Duration? = nil,
-        now: Instant = .distantFuture, _ handler: @escaping ResponseHandler
+        now: Instant = .distantFuture, handler: @escaping ResponseHandler
     ) {
         entries.append(
             Entry(

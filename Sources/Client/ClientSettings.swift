@@ -7,22 +7,22 @@ package import Environment
 package struct ClientSettings: Sendable {
     /// The first addresses to connect to. The client returns to them when all known brokers are gone (KIP-899).
     package var bootstrap: [SocketAddress]
-    /// Limit of one request on one connection.
+    /// The timeout for one request on one connection.
     package var requestTimeout = Duration.seconds(30)
-    /// Limit of a request that any broker can handle, on a connection without other requests. Then the client tries another
-    /// broker.
+    /// The timeout for a request that any broker can handle, on an otherwise idle connection. When it expires, the
+    /// client tries another broker.
     package var failoverTimeout = Duration.seconds(3)
-    /// Time after which such a request does not wait for a connection that is still being made, but tries another broker, too.
+    /// How long a request that any broker can handle waits for a pending connection before also trying another broker.
     package var connectionTimeout = Duration.milliseconds(500)
     /// Time that all brokers may need to learn of a new topic.
-    package var propagation = Duration.seconds(1)
-    /// The client refreshes metadata that is older.
-    package var metadataAgeMax = Duration.seconds(300)
+    package var metadataPropagationTime = Duration.seconds(1)
+    /// The age at which cached metadata is refreshed.
+    package var maxMetadataAge = Duration.seconds(300)
     /// Whether a metadata request may create a missing topic, if the broker allows it.
     package var allowsAutoCreation = false
     package var channel = ChannelSettings()
-    /// Addresses to connect to instead of those that brokers announce, which may work from other networks only.
-    package var replacedAddresses: [SocketAddress: SocketAddress] = [:]
+    /// Overrides for advertised broker addresses, which may be reachable only from other networks.
+    package var addressOverrides: [SocketAddress: SocketAddress] = [:]
 
     package init(bootstrap: [SocketAddress]) { self.bootstrap = bootstrap }
 }

@@ -1,4 +1,4 @@
-// Metadata requests: one at a time, for the topics of all callers.
+// Metadata refreshes. One request is in flight at a time, and it combines the topics of all waiting callers.
 
 package import Basics
 import Environment
@@ -13,13 +13,16 @@ struct MetadataRefresh {
     var deadline = Instant(nanoseconds: .min)
     /// The instant of the last response that contained the topic.
     var updatedAt: [String: Instant] = [:]
-    /// The instant since when brokers do not know a topic that the client knows.
+    /// When brokers first reported a cached topic as unknown.
     var unknownSince: [String: Instant] = [:]
 }
 
 extension ClusterClient {
-    /// Requests the brokers and `topics`, or all topics if it is nil. An unknown topic has an `error` in its `TopicInfo`.
-    package func refreshMetadata(topics: [String]?, deadline: Instant, completion: @escaping ResultHandler<ClusterMetadata>) {
+    /// Requests the brokers and `topics`, or all topics if it is nil. An unknown topic has an `error` in its
+    /// `TopicInfo`.
+    package func refreshMetadata(
+        topics: [String]?, deadline: Instant, completion: @escaping ResultHandler<ClusterMetadata>
+    ) {
         if let topics { refresh.requestedTopics?.formUnion(topics) } else { refresh.requestedTopics = nil }
         refresh.waiting.append(completion)
         refresh.deadline = max(refresh.deadline, deadline)
@@ -28,22 +31,27 @@ extension ClusterClient {
         loop.runNext { self.sendMetadataRequest() }
     }
 
-    /// Returns a topic from the metadata, and requests it if it is missing or old. Waits until each partition has a leader. Fails
-    /// with `.unknownTopicOrPartition` if the topic does not exist. With several brokers, the error counts only when it lasts for
-    /// `settings.propagation`, since some brokers learn of a new topic later.
+    /// Returns a topic's metadata, refreshing it if it is missing or stale. Waits until each partition has a leader.
+    /// Fails with `.unknownTopicOrPartition` if the topic does not exist. With several brokers, that error must persist
+    /// for `settings.propagation`, since some brokers learn of a new topic later than others.
     package func topic(_ name: String, deadline: Instant, completion: @escaping ResultHandler<TopicInfo>) {
-        topic(name, deadline: deadline, knownBy: loop.now + settings.propagation, isComing: false, completion: completion)
+        topic(
+            name, deadline: deadline, knownBy: loop.now + settings.metadataPropagationTime, isBeingCreated: false,
+            completion: completion)
     }
 
     /// Waits for a topic that is being created.
-    func topic(_ name: String, deadline: Instant, comesWithin time: Duration, completion: @escaping ResultHandler<TopicInfo>) {
-        topic(name, deadline: deadline, knownBy: loop.now + time, isComing: true, completion: completion)
+    func topic(
+        _ name: String, deadline: Instant, comesWithin time: Duration, completion: @escaping ResultHandler<TopicInfo>
+    ) {
+        topic(name, deadline: deadline, knownBy: loop.now + time, isBeingCreated: true, completion: completion)
     }
 
     private func topic(
-        _ name: String, deadline: Instant, knownBy: Instant, isComing: Bool, completion: @escaping ResultHandler<TopicInfo>
+        _ name: String, deadline: Instant, knownBy: Instant, isBeingCreated: Bool,
+        completion: @escaping ResultHandler<TopicInfo>
     ) {
-        if let known = metadata[name], !known.error.isError, !isOld(topic: name) {
+        if let known = metadata[name], !known.error.isError, !isStale(topic: name) {
             return loop.runNext { completion(.success(known)) }
         }
         refreshMetadata(topics: [name], deadline: deadline) { result in
@@ -51,17 +59,20 @@ extension ClusterClient {
             case .failure(let error): completion(.failure(error))
             case .success(let metadata):
                 guard let topic = metadata[name] else {
-                    return completion(.failure(.refused(.unknownTopicOrPartition, "topic '\(name)'", nil)))
+                    return completion(
+                        .failure(.refused(.unknownTopicOrPartition, subject: "topic '\(name)'", message: nil)))
                 }
                 if !topic.error.isError { return completion(.success(topic)) }
-                let mayBeNew = isComing || metadata.brokers.count > 1
-                let mayCome = self.settings.allowsAutoCreation || (mayBeNew && self.loop.now < knownBy)
-                let waits = topic.error == .leaderNotAvailable || (topic.error == .unknownTopicOrPartition && mayCome)
+                let mayBeNew = isBeingCreated || metadata.brokers.count > 1
+                let mayAppear = self.settings.allowsAutoCreation || (mayBeNew && self.loop.now < knownBy)
+                let waits = topic.error == .leaderNotAvailable || (topic.error == .unknownTopicOrPartition && mayAppear)
                 guard waits, self.loop.now + .milliseconds(100) < deadline else {
-                    return completion(.failure(.refused(topic.error, "topic '\(name)'", nil)))
+                    return completion(.failure(.refused(topic.error, subject: "topic '\(name)'", message: nil)))
                 }
                 _ = self.loop.schedule(at: self.loop.now + .milliseconds(100)) {
-                    self.topic(name, deadline: deadline, knownBy: knownBy, isComing: isComing, completion: completion)
+                    self.topic(
+                        name, deadline: deadline, knownBy: knownBy, isBeingCreated: isBeingCreated,
+                        completion: completion)
                 }
             }
         }
@@ -70,22 +81,23 @@ extension ClusterClient {
     /// Whether a broker does not know the topic, which may be deleted, or be too new for that broker.
     func mayBeDeleted(topic: String) -> Bool { refresh.unknownSince[topic] != nil }
 
-    /// Removes a topic that was deleted: with several brokers, when the error lasts for `settings.propagation`.
-    private func checkDeletion(of name: String, _ code: ErrorCode, _ response: MetadataResponse) {
+    /// Removes a deleted topic from the cache. With several brokers, the unknown-topic error must persist for
+    /// `settings.propagation` first.
+    private func checkDeletion(of name: String, code: ErrorCode, response: MetadataResponse) {
         guard code == .unknownTopicOrPartition, let known = metadata[name], !known.error.isError else {
             refresh.unknownSince[name] = nil
             return
         }
         let since = refresh.unknownSince[name] ?? loop.now
-        let isDeleted = response.brokers.count == 1 || loop.now - since >= settings.propagation
+        let isDeleted = response.brokers.count == 1 || loop.now - since >= settings.metadataPropagationTime
         refresh.unknownSince[name] = isDeleted ? nil : since
         if isDeleted { metadata.remove(name) }
     }
 
     /// Whether the metadata of the topic is too old, or missing, or of a topic that may be deleted.
-    func isOld(topic: String) -> Bool {
+    func isStale(topic: String) -> Bool {
         guard let updated = refresh.updatedAt[topic], !mayBeDeleted(topic: topic) else { return true }
-        return loop.now - updated >= settings.metadataAgeMax
+        return loop.now - updated >= settings.maxMetadataAge
     }
 
     private func sendMetadataRequest() {
@@ -103,8 +115,10 @@ extension ClusterClient {
         }
         request(message, to: .any, deadline: deadline) { [self] result in
             let outcome = result.flatMap { response -> Result<ClusterMetadata, ClientError> in
-                guard !response.errorCode.isError else { return .failure(.refused(response.errorCode, "metadata", nil)) }
-                handleMetadata(response, wanted)
+                guard !response.errorCode.isError else {
+                    return .failure(.refused(response.errorCode, subject: "metadata", message: nil))
+                }
+                handleMetadata(response, wanted: wanted)
                 return .success(metadata)
             }
             for completion in waiting { completion(outcome) }
@@ -113,12 +127,14 @@ extension ClusterClient {
         }
     }
 
-    private func handleMetadata(_ response: MetadataResponse, _ wanted: Set<String>?) {
+    private func handleMetadata(_ response: MetadataResponse, wanted: Set<String>?) {
         if wanted == nil {
             let existing = Set(response.topics.compactMap(\.name))
             for name in metadata.topicNames where !existing.contains(name) { metadata.remove(name) }
         }
-        for topic in response.topics { if let name = topic.name { checkDeletion(of: name, topic.errorCode, response) } }
+        for topic in response.topics {
+            if let name = topic.name { checkDeletion(of: name, code: topic.errorCode, response: response) }
+        }
         metadata.update(response)
         for topic in response.topics { if let name = topic.name { refresh.updatedAt[name] = loop.now } }
         if !metadata.brokers.isEmpty { channels.keep(only: metadata.brokers) }

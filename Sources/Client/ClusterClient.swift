@@ -1,8 +1,12 @@
-// The base of admin, producer and consumer. It sends requests to a broker by its role, repeats them until they have a response or
-// their deadline passes, and keeps the metadata.
+// The connection and metadata layer beneath the admin client, producer and consumer. It routes each request to a
+// `Destination`, keeps at most one connection per broker address, and caches cluster metadata.
 //
-// Owner: one event loop. All calls are made inside it, and completions run inside it, never before the call returns. Metadata is
-// in `ClusterClient+Metadata`.
+// The client connects lazily on the first request and is usable until `close`, which fails all requests in flight.
+//
+// After a retriable connection error, a request is retried with backoff until its deadline, unless it is not repeatable
+// or the brokers reject the client permanently. Error codes inside a response are left to the caller.
+//
+// Owner: one event loop. All calls and completions run on it, and a completion never runs before its call returns.
 
 package import Basics
 package import Channel
@@ -14,8 +18,8 @@ package enum Destination: Hashable, Sendable {
     case any
     case controller
     case node(NodeId)
-    /// The leader of these partitions. If it cannot be reached and another broker leads one of them, the request fails with
-    /// NOT_LEADER_OR_FOLLOWER, so that its owner sends it anew.
+    /// The leader of these partitions. If it is unreachable and leadership of any of them has moved, the request fails
+    /// with NOT_LEADER_OR_FOLLOWER so that the caller can reroute it.
     case leader(NodeId, of: [TopicPartition])
 }
 
@@ -27,22 +31,22 @@ package final class ClusterClient {
     package internal(set) var metadata = ClusterMetadata()
     /// The brokers that are known to run Martlet.
     var martletBrokers: Set<NodeId> = []
-    /// Called when a connection fails. It is for log lines: the client repeats the requests.
+    /// Called when a connection fails. For logging only: the client retries the requests itself.
     package var onConnectionFailure: ((ChannelError) -> Void)?
     /// Called when a broker responds to the first request on a connection.
     package var onConnection: (() -> Void)?
     let channels: BrokerChannels
     var refresh = MetadataRefresh()
     private(set) var isClosed = false
-    /// Whether a search asks the brokers which batches have a match. False after a broker of Apache Kafka has rejected that.
-    var mayAskForMatches = true
+    /// Whether record searches may use broker-side filtering. False once an Apache Kafka broker has rejected it.
+    var mayUseBrokerSideSearch = true
 
     /// Makes a client on `loop`. It connects with the first request.
-    package init(_ environment: Environment, on loop: any EventLoop, _ settings: ClientSettings) {
+    package init(_ environment: Environment, on loop: any EventLoop, settings: ClientSettings) {
         self.environment = environment
         self.loop = loop
         self.settings = settings
-        channels = BrokerChannels(loop, environment, settings)
+        channels = BrokerChannels(loop, environment: environment, settings: settings)
         channels.onFailure = { [weak self] error in self?.onConnectionFailure?(error) }
         channels.onResponse = { [weak self] in self?.onConnection?() }
     }
@@ -54,41 +58,45 @@ package final class ClusterClient {
     }
 
     /// Whether any broker responds to the client.
-    package var isConnected: Bool { channels.hasResponding }
+    package var isConnected: Bool { channels.hasResponsiveBroker }
 
     /// The addresses that the client tries to reach.
     package var pendingAddresses: [SocketAddress] { channels.pending }
 
     // MARK: Requests
 
-    /// Sends `request` until it has a response or `deadline` passes. The caller must check the error codes in the response.
+    /// Sends `request` until it has a response or `deadline` passes. The caller must check the error codes in the
+    /// response.
     package func request<Request: RequestMessage>(
         _ request: Request, to destination: Destination, deadline: Instant, isRepeatable: Bool = true,
         completion: @escaping ResultHandler<Request.Response>
     ) {
-        let attempt = RequestAttempt(self, request, destination, deadline, completion)
+        let attempt = RequestAttempt(
+            self, request: request, destination: destination, deadline: deadline, completion: completion)
         attempt.isRepeatable = isRepeatable
         loop.runNext { attempt.start() }
     }
 
     /// Returns the channel to a node, open or connecting, or nil if the node cannot be reached now.
     func channel(to node: NodeId) -> Channel? {
-        guard let broker = metadata.broker(node), case .channel(let channel) = channels.availability(to: broker.address) else {
+        guard let broker = metadata.broker(node), case .channel(let channel) = channels.availability(to: broker.address)
+        else {
             return nil
         }
         return channel
     }
 
-    /// Whether a request for `destination` that has failed by `error` must not be sent again.
-    func isHopeless(_ error: ChannelError, for destination: Destination) -> Bool {
+    /// Whether a request to `destination` that failed with `error` must not be retried.
+    func isPermanentFailure(_ error: ChannelError, for destination: Destination) -> Bool {
         let node: NodeId? =
             switch destination {
             case .any: nil
             case .controller: metadata.controller
             case .node(let id), .leader(let id, _): id
             }
-        let addresses = node.flatMap(metadata.broker).map { [$0.address] } ?? metadata.brokers.map(\.address) + settings.bootstrap
-        return channels.isHopeless(error, at: addresses)
+        let addresses =
+            node.flatMap(metadata.broker).map { [$0.address] } ?? metadata.brokers.map(\.address) + settings.bootstrap
+        return channels.isPermanentFailure(error, at: addresses)
     }
 
     func availability(to destination: Destination) -> BrokerChannels.ChannelAvailability? {
@@ -96,7 +104,9 @@ package final class ClusterClient {
         case .any: return channels.anyAvailability(metadata.brokers)
         case .controller:
             // In KRaft clusters each broker forwards such requests to the controller.
-            guard let broker = metadata.broker(metadata.controller) else { return channels.anyAvailability(metadata.brokers) }
+            guard let broker = metadata.broker(metadata.controller) else {
+                return channels.anyAvailability(metadata.brokers)
+            }
             return channels.availability(to: broker.address)
         case .node(let id), .leader(let id, _):
             guard let broker = metadata.broker(id) else { return nil }
@@ -105,32 +115,32 @@ package final class ClusterClient {
     }
 }
 
-/// The client as other threads hold it: commands, the console and `MartletClient`. Any thread may call.
+/// A thread-safe handle to the client, used by commands, the console and `MartletClient`.
 extension Confined<ClusterClient> {
     /// Makes a client on the first loop of `environment`. It does not use the loop before the first request.
-    package init(_ environment: Environment, _ settings: ClientSettings) {
-        self.init(ClusterClient(environment, on: environment.loops[0], settings), to: environment.loops[0])
+    package init(_ environment: Environment, settings: ClientSettings) {
+        self.init(ClusterClient(environment, on: environment.loops[0], settings: settings), to: environment.loops[0])
     }
 
     /// Closes all connections. Requests in flight fail.
     package func close() { confinement.post { value.close() } }
 }
 
-/// One request, over as many connections as necessary.
+/// Drives one request through its retries, across as many connections as necessary.
 final class RequestAttempt<Request: RequestMessage> {
     private let client: ClusterClient
     private let request: Request
     private let destination: Destination
     private let deadline: Instant
     private let completion: ResultHandler<Request.Response>
-    private var last: ChannelError?
+    private var lastError: ChannelError?
     private var backoff = Backoff()
-    /// Else a request that may have reached a broker is not sent again.
+    /// If false, a request that may have reached a broker is never resent.
     var isRepeatable = true
 
     init(
-        _ client: ClusterClient, _ request: Request, _ destination: Destination, _ deadline: Instant,
-        _ completion: @escaping ResultHandler<Request.Response>
+        _ client: ClusterClient, request: Request, destination: Destination, deadline: Instant,
+        completion: @escaping ResultHandler<Request.Response>
     ) {
         self.client = client
         self.request = request
@@ -143,21 +153,23 @@ final class RequestAttempt<Request: RequestMessage> {
         guard !client.isClosed else { return completion(.failure(.closed)) }
         let now = client.loop.now
         guard now < deadline else { return failByTimeout() }
-        // Metadata without the broker may be newer than those that name it as the leader: brokers do not list a fenced one.
-        if case .leader(let node, let partitions) = destination, last != nil || client.metadata.broker(node) == nil {
-            return checkLeader(node, partitions)
+        // Metadata responses omit fenced brokers, so if the leader is missing from the broker list, the cached
+        // leadership may be stale.
+        if case .leader(let node, let partitions) = destination, lastError != nil || client.metadata.broker(node) == nil
+        {
+            return checkLeader(node, partitions: partitions)
         }
         send(now)
     }
 
     /// Sends the request if new metadata still name `node` as the leader of the partitions.
-    private func checkLeader(_ node: NodeId, _ partitions: [TopicPartition]) {
+    private func checkLeader(_ node: NodeId, partitions: [TopicPartition]) {
         client.refreshMetadata(topics: Set(partitions.map(\.topic)).sorted(), deadline: deadline) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let metadata):
                 guard partitions.allSatisfy({ metadata.leader(of: $0) == node }) else {
-                    return completion(.failure(.refused(.notLeaderOrFollower, "broker \(node)", nil)))
+                    return completion(.failure(.refused(.notLeaderOrFollower, subject: "broker \(node)", message: nil)))
                 }
                 send(client.loop.now)
             }
@@ -169,16 +181,19 @@ final class RequestAttempt<Request: RequestMessage> {
         case nil:
             client.refreshMetadata(topics: [], deadline: deadline) { [self] result in
                 if case .failure(let error) = result { return completion(.failure(error)) }
-                guard client.availability(to: destination) != nil else { return wait(until: client.loop.now + retryDelay()) }
+                guard client.availability(to: destination) != nil else {
+                    return wait(until: client.loop.now + retryDelay())
+                }
                 start()
             }
         case .wait(let instant): wait(until: instant)
         case .channel(let channel):
-            channel.send(request, timeout: timeout(on: channel, now)) { [self] result in
+            channel.send(request, timeout: timeout(on: channel, now: now)) { [self] result in
                 switch result {
                 case .success(let response): completion(.success(response))
-                case .failure(let error) where error.isRetriable && isRepeatable && !client.isHopeless(error, for: destination):
-                    last = error
+                case .failure(let error)
+                where error.isRetriable && isRepeatable && !client.isPermanentFailure(error, for: destination):
+                    lastError = error
                     start()
                 case .failure(let error): completion(.failure(.channel(error)))
                 }
@@ -186,13 +201,14 @@ final class RequestAttempt<Request: RequestMessage> {
         }
     }
 
-    /// A stalled broker still accepts connections, so a request that any broker can handle has a short timeout. Behind other
-    /// requests a response may take longer.
-    private func timeout(on channel: Channel, _ now: Instant) -> Duration {
+    /// A stalled broker still accepts connections, so a request that any broker can handle gets a short timeout. A
+    /// request queued behind others gets the full timeout.
+    private func timeout(on channel: Channel, now: Instant) -> Duration {
         let longest = min(deadline - now, client.settings.requestTimeout)
         guard destination == .any, isRepeatable, channel.pendingCount == 0 else { return longest }
-        // The connection goes on in the background, and is used as soon as it is ready.
-        return min(longest, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
+        // The connection attempt continues in the background and is used as soon as it is ready.
+        return min(
+            longest, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
     }
 
     private func retryDelay() -> Duration {
@@ -204,5 +220,7 @@ final class RequestAttempt<Request: RequestMessage> {
         _ = client.loop.schedule(at: min(instant, deadline)) { [self] in start() }
     }
 
-    private func failByTimeout() { completion(.failure(.timedOut(Request.apiKey, last: last.map { .channel($0) }))) }
+    private func failByTimeout() {
+        completion(.failure(.timedOut(Request.apiKey, last: lastError.map { .channel($0) })))
+    }
 }

@@ -4,7 +4,7 @@ package import Basics
 package import Environment
 package import WireProtocol
 
-/// A broker with the address for clients.
+/// A broker and its advertised client address.
 package struct BrokerInfo: Hashable, Sendable {
     package var id: NodeId
     package var address: SocketAddress
@@ -33,7 +33,8 @@ package struct PartitionInfo: Hashable, Sendable {
     package var offline: [NodeId]
 
     package init(
-        partition: Int32, leader: NodeId, leaderEpoch: LeaderEpoch, replicas: [NodeId], inSync: [NodeId], offline: [NodeId] = []
+        partition: Int32, leader: NodeId, leaderEpoch: LeaderEpoch, replicas: [NodeId], inSync: [NodeId],
+        offline: [NodeId] = []
     ) {
         self.partition = partition
         self.leader = leader
@@ -51,7 +52,7 @@ struct LeaderHint {
     /// The address of the leader, if the response contains it.
     var broker: BrokerInfo?
 
-    init(_ current: some CurrentLeader, _ endpoints: [some CurrentLeaderEndpoint]) {
+    init(_ current: some CurrentLeader, endpoints: [some CurrentLeaderEndpoint]) {
         leader = NodeId(current.leaderId)
         epoch = LeaderEpoch(current.leaderEpoch)
         broker = endpoints.first { $0.nodeId == current.leaderId }.map {
@@ -69,7 +70,9 @@ package struct TopicInfo: Hashable, Sendable {
     /// Sorted by number, from 0 on without gaps.
     package var partitions: [PartitionInfo]
 
-    package init(name: String, id: Uuid, error: ErrorCode = .none, isInternal: Bool = false, partitions: [PartitionInfo]) {
+    package init(
+        name: String, id: Uuid, error: ErrorCode = .none, isInternal: Bool = false, partitions: [PartitionInfo]
+    ) {
         self.name = name
         self.id = id
         self.error = error
@@ -135,8 +138,9 @@ package struct ClusterMetadata: Hashable, Sendable {
     }
 
     /// Applies the leader from an error response (KIP-951). Returns true if it is newer and its address is known.
-    mutating func learn(_ hint: LeaderHint, of partition: TopicPartition) -> Bool {
-        guard hint.leader >= NodeId(0), var topic = topicsByName[partition.topic], let known = topic[partition.partition],
+    mutating func applyLeaderHint(_ hint: LeaderHint, of partition: TopicPartition) -> Bool {
+        guard hint.leader >= NodeId(0), var topic = topicsByName[partition.topic],
+            let known = topic[partition.partition],
             hint.epoch > known.leaderEpoch
         else { return false }
         if let leader = hint.broker, broker(leader.id) != leader {

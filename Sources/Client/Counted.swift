@@ -1,6 +1,6 @@
-// Numbers of things in messages.
+// Formats a count with a singular or plural noun.
 
 /// `1 partition`, `3 partitions`.
-package func counted(_ number: some BinaryInteger, _ one: String, _ many: String? = nil) -> String {
-    "\(number) \(number == 1 ? one : many ?? one + "s")"
+package func counted(_ number: some BinaryInteger, singular: String, plural: String? = nil) -> String {
+    "\(number) \(number == 1 ? singular : plural ?? singular + "s")"
 }

@@ -2,10 +2,12 @@
 
 /// Calls `completion` when the operations for all `parts` have ended; at once if there are no parts.
 package func gather<Part, Item>(
-    _ parts: some Collection<Part>, completion: @escaping ([Item]) -> Void, _ operation: (Part, @escaping ([Item]) -> Void) -> Void
+    _ parts: some Collection<Part>, completion: @escaping ([Item]) -> Void,
+    operation: (Part, @escaping ([Item]) -> Void) -> Void
 ) {
     guard !parts.isEmpty else { return completion([]) }
-    var (missing, found) = (parts.count, [Item]())
+    var missing = parts.count
+    var found: [Item] = []
     for part in parts {
         operation(part) { items in
             found += items
@@ -15,10 +17,11 @@ package func gather<Part, Item>(
     }
 }
 
-/// Gathers the results of operations that must all succeed. When all have ended, `completion` gets their items or the first error.
+/// Gathers the results of operations that must all succeed. When all have ended, `completion` gets their items or the
+/// first error.
 package func gatherAll<Part, Item>(
     _ parts: some Collection<Part>, completion: @escaping ResultHandler<[Item]>,
-    _ operation: (Part, @escaping ResultHandler<[Item]>) -> Void
+    operation: (Part, @escaping ResultHandler<[Item]>) -> Void
 ) {
     let join = { (results: [Result<[Item], ClientError>]) in
         for case .failure(let error) in results { return completion(.failure(error)) }
@@ -28,7 +31,7 @@ package func gatherAll<Part, Item>(
 }
 
 /// Returns a handler that sorts the items of a result for `completion`.
-package func sorting<Item>(by key: @escaping (Item) -> some Comparable, _ completion: @escaping ResultHandler<[Item]>)
+package func sorting<Item>(by key: @escaping (Item) -> some Comparable, completion: @escaping ResultHandler<[Item]>)
     -> ResultHandler<
         [Item]
     >

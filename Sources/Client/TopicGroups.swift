@@ -7,8 +7,10 @@ package func byTopic(_ partitions: [TopicPartition]) -> [(topic: String, numbers
     byTopic(partitions.sorted().map { ($0, ()) }).map { ($0.name, $0.items.map(\.number)) }
 }
 
-/// Returns the items of each topic with their partition numbers, in the order of `items`. Topics follow their first items.
-package func byTopic<Item>(_ items: [(TopicPartition, Item)]) -> [(name: String, items: [(number: Int32, item: Item)])] {
+/// Returns the items of each topic with their partition numbers, in the order of `items`. Topics follow their first
+/// items.
+package func byTopic<Item>(_ items: [(TopicPartition, Item)]) -> [(name: String, items: [(number: Int32, item: Item)])]
+{
     var positions: [String: Int] = [:]
     var topics: [(name: String, items: [(number: Int32, item: Item)])] = []
     for (partition, item) in items {

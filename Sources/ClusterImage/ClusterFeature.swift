@@ -1,18 +1,18 @@
-// Features that work only if all nodes have them, and which nodes do not have them yet. While a cluster is upgraded, no node offers such a
-// feature before the last one has it.
+// Feature gating for rolling upgrades. These features stay disabled until every node supports them.
 //
-// A release with a new feature of this kind gets the next level of `martlet.version`, which each node names in its registration. Nobody
-// finalizes that level, so controllers of Apache Kafka keep it and do nothing with it. A node without it runs Apache Kafka or an older
-// release of Martlet: `ReleaseSurvey` finds out which. `Docs/hacking.md` says how to add a feature.
+// A release that adds such a feature increments the `martlet.version` level, which each node advertises in its
+// registration. The level is never finalized, so Apache Kafka controllers store it but ignore it. A node without the
+// level runs Apache Kafka or an older Martlet release; `NodeVersionDetector` determines which. See `Docs/hacking.md`
+// for how to add a feature.
 
 package import Basics
 import WireProtocol
 
-/// What a node runs that has no `martlet.version` in its registration.
+/// The software of a node that registers without `martlet.version`.
 package enum UnversionedSoftware: Sendable {
     case kafka
     case olderMartlet
-    /// It could not be asked.
+    /// The node could not be probed.
     case unreachable
 }
 
@@ -50,7 +50,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     /// Whether voters that run Apache Kafka forget what the feature stores in the metadata.
     var isForgottenByKafka: Bool { [.topicSettings, .groupSettings, .objectStorage, .balance].contains(self) }
 
-    /// For people.
+    /// The display name.
     package var name: String {
         switch self {
         case .transactions: "transactions"
@@ -67,33 +67,33 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     }
 }
 
-/// The nodes that a feature waits for.
+/// The nodes that prevent a feature from being enabled.
 package struct FeatureGap: Sendable, Equatable {
     /// Nodes with an older release of Martlet.
     package var older: [NodeId] = []
     /// Voters of Apache Kafka that would forget what the feature stores.
-    package var forgetful: [NodeId] = []
+    package var kafkaVoters: [NodeId] = []
     /// Brokers of Apache Kafka that would not obey the feature.
-    package var foreign: [NodeId] = []
+    package var kafkaBrokers: [NodeId] = []
     /// Nodes that have not responded yet.
     package var unknown: [NodeId] = []
 
     package var isEmpty: Bool { !isCertain && unknown.isEmpty }
     /// Whether a node is known to lack the feature.
-    package var isCertain: Bool { !older.isEmpty || !forgetful.isEmpty || !foreign.isEmpty }
+    package var isCertain: Bool { !older.isEmpty || !kafkaVoters.isEmpty || !kafkaBrokers.isEmpty }
 
-    /// When the feature will be there, as the end of a sentence.
-    package var end: String {
+    /// The condition for enabling the feature, phrased to follow "until".
+    package var enablingCondition: String {
         func nodes(_ ids: [NodeId]) -> String {
             (ids.count == 1 ? "node " : "nodes ") + ids.map(\.description).joined(separator: ", ")
         }
         var parts: [String] = []
         if !older.isEmpty { parts.append("\(nodes(older)) \(older.count == 1 ? "is" : "are") upgraded") }
-        if !forgetful.isEmpty {
-            parts.append("\(nodes(forgetful)) of Apache Kafka \(forgetful.count == 1 ? "votes" : "vote") no more")
+        if !kafkaVoters.isEmpty {
+            parts.append("\(nodes(kafkaVoters)) of Apache Kafka \(kafkaVoters.count == 1 ? "votes" : "vote") no more")
         }
-        if !foreign.isEmpty {
-            parts.append("\(nodes(foreign)) of Apache Kafka \(foreign.count == 1 ? "is" : "are") replaced")
+        if !kafkaBrokers.isEmpty {
+            parts.append("\(nodes(kafkaBrokers)) of Apache Kafka \(kafkaBrokers.count == 1 ? "is" : "are") replaced")
         }
         if !unknown.isEmpty { parts.append("\(nodes(unknown)) \(unknown.count == 1 ? "responds" : "respond")") }
         return parts.joined(separator: ", and ")
@@ -118,12 +118,12 @@ package struct FeatureGaps: Sendable, Equatable {
                 let isForgotten = feature.isForgottenByKafka && voters.contains(id)
                 switch software[id] {
                 case .kafka:
-                    if isForgotten { gaps[feature, default: FeatureGap()].forgetful.append(id) }
+                    if isForgotten { gaps[feature, default: FeatureGap()].kafkaVoters.append(id) }
                     if feature.isIgnoredByKafka, image.brokers[id] != nil {
-                        gaps[feature, default: FeatureGap()].foreign.append(id)
+                        gaps[feature, default: FeatureGap()].kafkaBrokers.append(id)
                     }
                 case .olderMartlet: if feature.level > 0 { gaps[feature, default: FeatureGap()].older.append(id) }
-                // It may be gone for good.
+                // The node may be permanently down.
                 case .unreachable: if isForgotten { gaps[feature, default: FeatureGap()].unknown.append(id) }
                 case nil:
                     if isForgotten || feature.level > 0 && image.isUnfenced(id) {
@@ -134,7 +134,7 @@ package struct FeatureGaps: Sendable, Equatable {
         }
     }
 
-    /// The nodes that `feature` waits for; nil if the cluster has it.
+    /// The nodes that block `feature`; nil if it is enabled.
     package subscript(feature: ClusterFeature) -> FeatureGap? { gaps[feature] }
 
     /// The features that the cluster is known to lack.
@@ -159,14 +159,14 @@ extension BrokerImage {
 }
 
 extension ClusterImage {
-    /// Returns the brokers, and the controllers among `voters`, sorted by id. A voter that never registered has never run, and the registration
-    /// of a controller stays when it votes no more.
+    /// Returns the brokers, and the controllers among `voters`, sorted by id. A voter that never registered has never
+    /// run, and the registration of a controller stays when it votes no more.
     package func registeredNodes(voters: Set<NodeId>) -> [NodeId] {
         Set(brokers.keys).union(voters.intersection(controllers.keys)).sorted()
     }
 
-    /// The highest level of `martlet.version` that a node names; nil if it names none. What a process registers as a broker is newer than what
-    /// it registers as a controller.
+    /// The highest `martlet.version` level that a node advertises, if any. Its broker registration is newer than its
+    /// controller registration and takes precedence.
     package func martletVersion(of node: NodeId) -> Int16? {
         if let broker = brokers[node] { return broker.features[ClusterFeature.levelName]?.upperBound }
         return controllers[node]?.features.first { $0.name == ClusterFeature.levelName }?.maxSupportedVersion

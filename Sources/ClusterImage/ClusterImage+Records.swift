@@ -1,7 +1,7 @@
 // The metadata image as records, for a snapshot of the metadata log (KIP-630).
 //
-// Invariant: an empty image that replays `records` equals this one, except for `endOffset`. The order is Kafka's: features,
-// nodes, topics with their partitions, configurations, then the records of features that are not served.
+// Invariant: an empty image that replays `records` equals this one, except for `endOffset`. The order is Kafka's:
+// features, nodes, topics with their partitions, configurations, then the records of features that are not served.
 
 import Basics
 package import WireProtocol
@@ -11,7 +11,7 @@ package struct VersionedRecord: Sendable, Equatable {
     package var record: MetadataRecord
     package var version: Int16
 
-    package init(_ record: MetadataRecord, _ version: Int16) {
+    package init(_ record: MetadataRecord, version: Int16) {
         self.record = record
         self.version = version
     }
@@ -50,16 +50,16 @@ extension ClusterImage {
                 $0.name = name
                 $0.featureLevel = features[name] ?? 0
             }
-            return VersionedRecord(.featureLevel(record), 0)
+            return VersionedRecord(.featureLevel(record), version: 0)
         }
     }
 
     private var nodeRecords: [VersionedRecord] {
         let brokers = brokers.values.sorted { $0.id < $1.id }.map {
-            VersionedRecord(.registerBroker($0.record), recordVersions.registerBroker)
+            VersionedRecord(.registerBroker($0.record), version: recordVersions.registerBroker)
         }
         let controllers = controllers.sorted { $0.key < $1.key }.map {
-            VersionedRecord(.registerController($0.value), 0)
+            VersionedRecord(.registerController($0.value), version: 0)
         }
         return brokers + controllers
     }
@@ -71,10 +71,11 @@ extension ClusterImage {
                 $0.name = topic.name
                 $0.topicId = topic.id
             }
-            records.append(VersionedRecord(.topic(record), 0))
+            records.append(VersionedRecord(.topic(record), version: 0))
             for (index, partition) in topic.sortedPartitions {
                 records.append(
-                    VersionedRecord(.partition(partition.record(index, of: topic.id)), recordVersions.partition))
+                    VersionedRecord(
+                        .partition(partition.record(index, of: topic.id)), version: recordVersions.partition))
             }
         }
         return records
@@ -90,7 +91,7 @@ extension ClusterImage {
                     $0.name = name
                     $0.value = value
                 }
-                records.append(VersionedRecord(.config(record), 0))
+                records.append(VersionedRecord(.config(record), version: 0))
             }
         }
         return records
@@ -103,10 +104,10 @@ extension ClusterImage {
                 $0.brokerId = NodeId.none.rawValue
                 $0.nextProducerId = nextProducerId
             }
-            records.append(VersionedRecord(.producerIds(record), 0))
+            records.append(VersionedRecord(.producerIds(record), version: 0))
         }
-        records += quotas.records.map { VersionedRecord(.clientQuota($0), 0) }
-        return records + securityRecords.sorted { $0.key < $1.key }.map { VersionedRecord($0.value, 0) }
+        records += quotas.records.map { VersionedRecord(.clientQuota($0), version: 0) }
+        return records + securityRecords.sorted { $0.key < $1.key }.map { VersionedRecord($0.value, version: 0) }
     }
 }
 

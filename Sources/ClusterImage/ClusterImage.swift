@@ -1,5 +1,5 @@
-// The metadata image: the state of the cluster as one value, made by replaying metadata records. Every event loop has one and
-// reads it without a lock. The controller has the newest one and bases its decisions on it.
+// The metadata image: the state of the cluster as one value, made by replaying metadata records. Every event loop has
+// one and reads it without a lock. The controller has the newest one and bases its decisions on it.
 //
 // Rule: only `replay` changes the state, at start and at run time, on every node.
 
@@ -21,7 +21,7 @@ package struct ConfigurationResource: Hashable, Comparable, Sendable {
     /// The name of a topic or group, or the id of a broker; empty for the default of all brokers.
     package var name: String
 
-    package init(_ kind: Kind, _ name: String) {
+    package init(_ kind: Kind, name: String) {
         self.kind = kind
         self.name = name
     }
@@ -48,7 +48,7 @@ package struct ClusterImage: Sendable, Equatable {
     package private(set) var features: [String: Int16] = [:]
     /// The first id of the next block of producer ids.
     package private(set) var nextProducerId: Int64 = 0
-    /// Who may do what.
+    /// The cluster's ACLs.
     package private(set) var accessRules = AccessRules()
     package private(set) var quotas = QuotaRules()
     /// Records of access rules, credentials and delegation tokens, for snapshots, by resource.
@@ -57,26 +57,30 @@ package struct ClusterImage: Sendable, Equatable {
     private var openTransaction: [MetadataRecord]?
     private var fencings = Fencings()
 
-    /// The offset after the record that last fenced each broker. Snapshots do not have it, so it does not distinguish images.
+    /// The offset after the record that last fenced each broker. Snapshots do not have it, so it does not distinguish
+    /// images.
     private struct Fencings: Equatable {
         var offsets: [NodeId: Offset] = [:]
 
         static func == (left: Fencings, right: Fencings) -> Bool { true }
     }
 
-    /// Whether a record that was replayed after the image ended at `offset` has fenced the broker, even if it is unfenced again.
-    package func wasFenced(_ id: NodeId, since offset: Offset) -> Bool { fencings.offsets[id].map { $0 > offset } ?? false }
+    /// Whether a record that was replayed after the image ended at `offset` has fenced the broker, even if it is
+    /// unfenced again.
+    package func wasFenced(_ id: NodeId, since offset: Offset) -> Bool {
+        fencings.offsets[id].map { $0 > offset } ?? false
+    }
 
     package init(clusterId: String) { self.clusterId = clusterId }
 
     package func topic(named name: String) -> TopicImage? { topicIds[name].flatMap { topics[$0] } }
-    package func configuration(_ kind: ConfigurationResource.Kind, _ name: String) -> [String: String] {
-        configurations[ConfigurationResource(kind, name)] ?? [:]
+    package func configuration(_ kind: ConfigurationResource.Kind, name: String) -> [String: String] {
+        configurations[ConfigurationResource(kind, name: name)] ?? [:]
     }
 
     /// The dynamic value of a broker key: that of `broker`, or of all brokers; nil if neither is set.
     package func brokerSetting(_ key: String, of broker: Int32) -> String? {
-        configuration(.broker, String(broker))[key] ?? configuration(.broker, "")[key]
+        configuration(.broker, name: String(broker))[key] ?? configuration(.broker, name: "")[key]
     }
 
     /// Whether `broker` is registered and not fenced.
@@ -132,52 +136,54 @@ package struct ClusterImage: Sendable, Equatable {
         case .featureLevel(let record): features[record.name] = record.featureLevel == 0 ? nil : record.featureLevel
         case .producerIds(let record): nextProducerId = record.nextProducerId
         case .clientQuota(let record): quotas.apply(record)
-        default: keep(record)
+        default: applySecurityRecord(record)
         }
     }
 
     private mutating func applyTopic(_ record: MetadataRecord) {
         switch record {
         case .topic(let record):
-            if let former = topics[record.topicId] { count(former, -1) }
-            countName(record.name, 1)
+            if let former = topics[record.topicId] { count(former, change: -1) }
+            countName(record.name, change: 1)
             topics[record.topicId] = TopicImage(name: record.name, id: record.topicId)
             topicIds[record.name] = record.topicId
-        case .partition(let record): changePartition(record.topicId, record.partitionId) { $0 = PartitionImage(record) }
-        case .partitionChange(let record): changePartition(record.topicId, record.partitionId) { $0?.apply(record) }
+        case .partition(let record):
+            changePartition(record.topicId, index: record.partitionId) { $0 = PartitionImage(record) }
+        case .partitionChange(let record):
+            changePartition(record.topicId, index: record.partitionId) { $0?.apply(record) }
         case .removeTopic(let record):
             guard let topic = topics.removeValue(forKey: record.topicId) else { return }
-            count(topic, -1)
+            count(topic, change: -1)
             topicIds[topic.name] = nil
-            configurations[ConfigurationResource(.topic, topic.name)] = nil
+            configurations[ConfigurationResource(.topic, name: topic.name)] = nil
         case .clearElr(let record): clearEligible(topicNamed: record.topicName)
         default: break
         }
     }
 
-    private mutating func changePartition(_ topicId: Uuid, _ index: Int32, _ change: (inout PartitionImage?) -> Void) {
+    private mutating func changePartition(_ topicId: Uuid, index: Int32, change: (inout PartitionImage?) -> Void) {
         guard var partition = topics[topicId].map({ $0.partitions[index] }) else { return }
         let before = partition?.replicas ?? []
         change(&partition)
         topics[topicId]?.partitions[index] = partition
         guard let after = partition?.replicas, after != before else { return }
-        count(before, -1)
-        count(after, 1)
+        count(before, change: -1)
+        count(after, change: 1)
     }
 
-    private mutating func count(_ topic: TopicImage, _ change: Int) {
-        countName(topic.name, change)
-        for partition in topic.partitions.values { count(partition.replicas, change) }
+    private mutating func count(_ topic: TopicImage, change: Int) {
+        countName(topic.name, change: change)
+        for partition in topic.partitions.values { count(partition.replicas, change: change) }
     }
 
-    private mutating func count(_ replicas: [NodeId], _ change: Int) {
+    private mutating func count(_ replicas: [NodeId], change: Int) {
         for id in replicas {
             let count = replicaCounts[id, default: 0] + change
             replicaCounts[id] = count == 0 ? nil : count
         }
     }
 
-    private mutating func countName(_ name: String, _ change: Int) {
+    private mutating func countName(_ name: String, change: Int) {
         guard let folded = ClusterImage.folded(name) else { return }
         let count = (foldedNames[folded] ?? 0) + change
         foldedNames[folded] = count == 0 ? nil : count
@@ -192,8 +198,8 @@ package struct ClusterImage: Sendable, Equatable {
     /// Whether a topic has a name that is the same as `name` with underscores in place of dots.
     package func hasTopic(like name: String) -> Bool { ClusterImage.folded(name).flatMap { foldedNames[$0] } != nil }
 
-    /// Clears the eligible leader replicas after a change of `min.insync.replicas` (KIP-966). An empty name stands for all
-    /// topics.
+    /// Clears the eligible leader replicas after a change of `min.insync.replicas` (KIP-966). An empty name stands for
+    /// all topics.
     private mutating func clearEligible(topicNamed name: String) {
         let ids = name.isEmpty ? Array(topics.keys) : topicIds[name].map { [$0] } ?? []
         for id in ids {
@@ -205,20 +211,22 @@ package struct ClusterImage: Sendable, Equatable {
 
     private mutating func apply(_ record: ConfigRecord) {
         guard let kind = ConfigurationResource.Kind(rawValue: record.resourceType) else { return }
-        let resource = ConfigurationResource(kind, record.resourceName)
+        let resource = ConfigurationResource(kind, name: record.resourceName)
         configurations[resource, default: [:]][record.name] = record.value
         if record.value == nil, configurations[resource]?.isEmpty ?? false { configurations[resource] = nil }
     }
 
-    /// The key of a credential in `securityRecords`. Swift takes two strings for equal if only one of them writes an accent as a
-    /// character of its own. Users with such names differ, so each byte of the name becomes a character of the key.
-    private static func key(_ mechanism: Int8, _ user: String) -> String {
+    /// A credential's key in `securityRecords`. Swift compares strings by Unicode canonical equivalence, but user names
+    /// must compare bytewise, so each UTF-8 byte becomes one character of the key.
+    private static func key(_ mechanism: Int8, user: String) -> String {
         "scram \(mechanism) " + String(String.UnicodeScalarView(user.utf8.map { Unicode.Scalar($0) }))
     }
 
     /// The credential of `user` for a mechanism of SCRAM: 1 for SHA-256, 2 for SHA-512.
-    package func scramCredential(_ mechanism: Int8, _ user: String) -> UserScramCredentialRecord? {
-        guard case .userScramCredential(let record) = securityRecords[ClusterImage.key(mechanism, user)] else { return nil }
+    package func scramCredential(_ mechanism: Int8, user: String) -> UserScramCredentialRecord? {
+        guard case .userScramCredential(let record) = securityRecords[ClusterImage.key(mechanism, user: user)] else {
+            return nil
+        }
         return record
     }
 
@@ -230,17 +238,19 @@ package struct ClusterImage: Sendable, Equatable {
         }.sorted { ($0.name, $0.mechanism) < ($1.name, $1.mechanism) }
     }
 
-    private mutating func keep(_ record: MetadataRecord) {
+    private mutating func applySecurityRecord(_ record: MetadataRecord) {
         switch record {
         case .accessControlEntry(let entry):
             securityRecords["acl \(entry.id)"] = record
-            // A newer Kafka may have written a rule of a kind that no request here can be about.
-            if let rule = AccessRule(entry) { accessRules.insert(rule, entry.id) }
+            // Ignore unknown ACL types from a newer Kafka version; they cannot apply to any supported request.
+            if let rule = AccessRule(entry) { accessRules.insert(rule, id: entry.id) }
         case .removeAccessControlEntry(let entry):
             securityRecords["acl \(entry.id)"] = nil
             accessRules.remove(entry.id)
-        case .userScramCredential(let entry): securityRecords[ClusterImage.key(entry.mechanism, entry.name)] = record
-        case .removeUserScramCredential(let entry): securityRecords[ClusterImage.key(entry.mechanism, entry.name)] = nil
+        case .userScramCredential(let entry):
+            securityRecords[ClusterImage.key(entry.mechanism, user: entry.name)] = record
+        case .removeUserScramCredential(let entry):
+            securityRecords[ClusterImage.key(entry.mechanism, user: entry.name)] = nil
         case .delegationToken(let entry): securityRecords["token \(entry.tokenId)"] = record
         case .removeDelegationToken(let entry): securityRecords["token \(entry.tokenId)"] = nil
         default: break

@@ -20,9 +20,9 @@ extension ClusterImage {
 extension DelegationTokenRecord {
     package func isExpired(at now: Timestamp) -> Bool { min(maxTimestamp, expirationTimestamp) < now.milliseconds }
 
-    /// Who may change the end of the token.
+    /// The principals that may renew or expire the token.
     package var mayRenew: [Principal] { ([owner] + renewers).compactMap { Principal($0) } }
 
-    /// Who sees the token without a right on it: whoever has asked for it, too.
+    /// The principals that may describe the token without an ACL, including its requester.
     package var maySee: [Principal] { mayRenew + [requester].compactMap { Principal($0) } }
 }

@@ -1,7 +1,8 @@
 // Records whether a cluster used AMQP before secured nodes stopped admitting the implicit `guest` user.
 //
-// The controller stores the policy among the AMQP definitions, in the same batch as the first change to them. Definitions without a
-// stored policy were therefore written by an older release. Older releases keep the key and ignore it.
+// The controller stores the policy among the AMQP definitions, in the same batch as the first change to them.
+// Definitions without a stored policy were therefore written by an older release. Older releases keep the key and
+// ignore it.
 
 package enum GuestPolicy: String, Sendable {
     /// A secured node admits `guest` only if its configuration asks for that.
@@ -14,7 +15,9 @@ package enum GuestPolicy: String, Sendable {
 
 extension ClusterImage {
     package var guestPolicy: GuestPolicy {
-        guard let stored = amqpDefinition(GuestPolicy.definitionKey) else { return hasAmqpDefinitions ? .legacy : .explicit }
+        guard let stored = amqpDefinition(GuestPolicy.definitionKey) else {
+            return hasAmqpDefinitions ? .legacy : .explicit
+        }
         return GuestPolicy(rawValue: stored) ?? .explicit
     }
 }

@@ -1,5 +1,5 @@
-// What differs between two images. It is found once for each view of a node, so that a change visits only what it concerns, however many
-// topics and groups there are.
+// The delta between two metadata images. It is computed once per view, so applying a change visits only the affected
+// topics and groups.
 
 package import Basics
 
@@ -18,7 +18,9 @@ package struct ImageChanges: Sendable {
     package init(from old: ClusterImage, to new: ClusterImage) {
         since = old.endOffset
         topics = new.topics.changedKeys(since: old.topics)
-        let gone = topics.compactMap { id in old.topics[id].flatMap { new.topicIds[$0.name] == id ? nil : ($0.name, id) } }
+        let gone = topics.compactMap { id in
+            old.topics[id].flatMap { new.topicIds[$0.name] == id ? nil : ($0.name, id) }
+        }
         deleted = Dictionary(gone) { first, _ in first }
         let resources = new.configurations.changedKeys(since: old.configurations)
         groups = resources.filter { $0.kind == .group }.map(\.name).sorted()

@@ -27,7 +27,7 @@ extension QuotaRules {
                         guard let name = names[type] else { return false }
                         return condition == .any || condition == .name(name)
                     }
-                }.map { QuotaRules.entry($0.entity, $0.values) }
+                }.map { QuotaRules.entry($0.entity, values: $0.values) }
             }
         } catch {
             return DescribeClientQuotasResponse {
@@ -53,7 +53,8 @@ extension QuotaRules {
             }
             switch (component.matchType, component.match) {
             case (0, let name?): filter[type] = .name(name)
-            case (0, nil): throw InvalidFilter(message: "Request specified MATCH_TYPE_EXACT, but set match string to null.")
+            case (0, nil):
+                throw InvalidFilter(message: "Request specified MATCH_TYPE_EXACT, but set match string to null.")
             case (1, nil): filter[type] = .name(nil)
             case (2, nil): filter[type] = .any
             case (1, _), (2, _):
@@ -64,14 +65,15 @@ extension QuotaRules {
         }
         if filter[QuotaEntity.ip] != nil, filter.count > 1 {
             throw InvalidFilter(
-                message: "Invalid entity filter component combination. IP filter component should not be used with user or clientId"
+                message:
+                    "Invalid entity filter component combination. IP filter component should not be used with user or clientId"
                     + " filter component.")
         }
         return filter
     }
 
     private static func entry(
-        _ entity: QuotaEntity, _ values: [(key: String, value: Double)]
+        _ entity: QuotaEntity, values: [(key: String, value: Double)]
     ) -> DescribeClientQuotasResponse.EntryData {
         DescribeClientQuotasResponse.EntryData {
             $0.entity = entity.sorted.map { type, name in

@@ -1,4 +1,4 @@
-// The quotas of clients (KIP-13, KIP-546), as the metadata has them: which limit is for whom, and which one counts where several do.
+// Client quotas (KIP-13, KIP-546) as stored in the metadata, and their order of precedence.
 
 import Basics
 package import WireProtocol
@@ -17,7 +17,7 @@ package enum QuotaKind: String, CaseIterable, Sendable {
     case connection = "connection_creation_rate"
 }
 
-/// Whom a quota is for: a name, or nil for the default, by type.
+/// The entity a quota applies to. Maps each entity type to a name, or to nil for the default.
 package struct QuotaEntity: Hashable, Sendable {
     package static let user = "user"
     package static let clientId = "client-id"
@@ -30,7 +30,9 @@ package struct QuotaEntity: Hashable, Sendable {
     package init(user: String?) { self.init([QuotaEntity.user: user]) }
     package init(clientId: String?) { self.init([QuotaEntity.clientId: clientId]) }
     package init(ip: String?) { self.init([QuotaEntity.ip: ip]) }
-    package init(user: String?, clientId: String?) { self.init([QuotaEntity.user: user, QuotaEntity.clientId: clientId]) }
+    package init(user: String?, clientId: String?) {
+        self.init([QuotaEntity.user: user, QuotaEntity.clientId: clientId])
+    }
 
     /// The names in a fixed order: the user first.
     package var sorted: [(type: String, name: String?)] {
@@ -39,7 +41,8 @@ package struct QuotaEntity: Hashable, Sendable {
 
     /// Whether `other` comes later in a list. Defaults stand before names.
     fileprivate func precedes(_ other: QuotaEntity) -> Bool {
-        let (mine, others) = (sorted, other.sorted)
+        let mine = sorted
+        let others = other.sorted
         for (left, right) in zip(mine, others) {
             if left.type != right.type { return left.type > right.type }
             guard left.name != right.name else { continue }
@@ -91,7 +94,9 @@ package struct QuotaRules: Sendable, Equatable {
         let change = (record.remove ? 0 : 1) - (former == nil ? 0 : 1)
         let count = counts[record.key, default: 0] + change
         counts[record.key] = count > 0 ? count : nil
-        if record.key == QuotaKind.connection.rawValue, let ip = entity.names[QuotaEntity.ip]?.flatMap({ HostAddress($0) }) {
+        if record.key == QuotaKind.connection.rawValue,
+            let ip = entity.names[QuotaEntity.ip]?.flatMap({ HostAddress($0) })
+        {
             connectionRates[ip] = record.remove ? nil : record.value
         }
     }
@@ -102,10 +107,11 @@ package struct QuotaRules: Sendable, Equatable {
         package var sharedBy: QuotaClient
     }
 
-    /// Returns the quota for `client`: the first in Kafka's order of precedence. A client without a client id has the quota of
-    /// its user.
-    package func match(_ kind: QuotaKind, _ client: QuotaClient) -> Match? {
-        let (user, id) = (client.user, client.clientId)
+    /// Returns the quota for `client`: the first in Kafka's order of precedence. A client without a client id has the
+    /// quota of its user.
+    package func match(_ kind: QuotaKind, client: QuotaClient) -> Match? {
+        let user = client.user
+        let id = client.clientId
         let userAlone = QuotaClient(user: user, clientId: "")
         let idAlone = QuotaClient(user: "", clientId: id)
         let candidates: [(rule: QuotaEntity, sharedBy: QuotaClient)] = [

@@ -1,5 +1,5 @@
-// Endpoints and features in the requests and records with which nodes register. Each message has a type of its own with the same
-// fields; one is made from any other.
+// Endpoints and features in the requests and records with which nodes register. Each message has a type of its own with
+// the same fields; one is made from any other.
 
 package import WireProtocol
 
@@ -18,7 +18,10 @@ extension EndpointFields {
 
     package init(name: String, host: String, port: UInt16, securityProtocol: Int16) {
         self.init()
-        (self.name, self.host, self.port, self.securityProtocol) = (name, host, port, securityProtocol)
+        self.name = name
+        self.host = host
+        self.port = port
+        self.securityProtocol = securityProtocol
     }
 }
 
@@ -37,12 +40,16 @@ package protocol FeatureFields: WireStruct {
 extension FeatureFields {
     package init(_ other: some FeatureFields) {
         self.init()
-        (name, minSupportedVersion, maxSupportedVersion) = (other.name, other.minSupportedVersion, other.maxSupportedVersion)
+        name = other.name
+        minSupportedVersion = other.minSupportedVersion
+        maxSupportedVersion = other.maxSupportedVersion
     }
 
     package init(name: String, levels: ClosedRange<Int16>) {
         self.init()
-        (self.name, minSupportedVersion, maxSupportedVersion) = (name, levels.lowerBound, levels.upperBound)
+        self.name = name
+        minSupportedVersion = levels.lowerBound
+        maxSupportedVersion = levels.upperBound
     }
 }
 

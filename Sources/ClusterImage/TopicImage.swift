@@ -32,8 +32,8 @@ package struct PartitionImage: Hashable, Sendable {
         lastKnownEligible = (record.lastKnownElr ?? []).map(NodeId.init)
     }
 
-    /// Applies a change. A change with a leader, even the same one, begins a new leader epoch; every change begins a new
-    /// partition epoch. A record may have any number, so epochs wrap around, on all nodes alike.
+    /// Applies a change. A change with a leader, even the same one, begins a new leader epoch; every change begins a
+    /// new partition epoch. A record may have any number, so epochs wrap around, on all nodes alike.
     package mutating func apply(_ change: PartitionChangeRecord) {
         if let ids = change.isr { inSync = ids.map(NodeId.init) }
         if let ids = change.replicas { replicas = ids.map(NodeId.init) }
@@ -53,7 +53,8 @@ package struct PartitionImage: Hashable, Sendable {
     /// Clears the eligible leader replicas (KIP-966), which begins a new partition epoch.
     mutating func clearEligible() {
         guard !eligibleLeaders.isEmpty || !lastKnownEligible.isEmpty else { return }
-        (eligibleLeaders, lastKnownEligible) = ([], [])
+        eligibleLeaders = []
+        lastKnownEligible = []
         partitionEpoch &+= 1
     }
 
@@ -129,17 +130,19 @@ package struct BrokerImage: Hashable, Sendable {
         if let ids = change.cordonedLogDirs { cordoned = ids }
     }
 
-    /// The feature in the registration of a broker that obeys the settings of queues. Nobody finalizes it, so controllers of Apache Kafka
-    /// keep it and do nothing with it.
+    /// The feature that a broker registers if it enforces queue settings. It is never finalized, so Apache Kafka
+    /// controllers store and ignore it.
     package static let queuesFeature = "martlet.queues"
 
-    package var knowsQueues: Bool { features[BrokerImage.queuesFeature]?.contains(1) ?? false }
+    package var supportsQueues: Bool { features[BrokerImage.queuesFeature]?.contains(1) ?? false }
 
     /// Whether all log directories are cordoned.
-    package var isCordoned: Bool { cordoned.map { !directories.isEmpty && directories.allSatisfy($0.contains) } ?? false }
+    package var isCordoned: Bool {
+        cordoned.map { !directories.isEmpty && directories.allSatisfy($0.contains) } ?? false
+    }
 
-    /// Reserved directory ids (KIP-858): for a replica in an offline log directory, and for a replica that is not assigned to one
-    /// during a migration.
+    /// Reserved directory ids (KIP-858): for a replica in an offline log directory, and for a replica that is not
+    /// assigned to one during a migration.
     package static let lostDirectory = Uuid(high: 0, low: 1)
     private static let migratingDirectory = Uuid(high: 0, low: 2)
 

@@ -18,50 +18,50 @@ package struct Arguments: Sendable {
     private var values: [(name: String, value: String)] = []
     package private(set) var wantsHelp = false
 
-    package init(_ command: CommandSpec, path: [String], _ words: ArraySlice<String>) throws(UsageError) {
+    package init(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) throws(UsageError) {
         self.command = command
         self.path = path
-        var rest = words
+        var rest = tokens
         while let word = rest.popFirst() {
             if word == "--" {
                 positional += rest
                 return
             }
             if word.hasPrefix("--") {
-                try parseLong(word, &rest)
+                try parseLong(word, rest: &rest)
             } else if word.hasPrefix("-"), word != "-" {
-                try parseShort(word, &rest)
+                try parseShort(word, rest: &rest)
             } else {
                 positional.append(word)
             }
         }
     }
 
-    private mutating func parseLong(_ word: String, _ rest: inout ArraySlice<String>) throws(UsageError) {
+    private mutating func parseLong(_ word: String, rest: inout ArraySlice<String>) throws(UsageError) {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let option = try find(parts[0])
         if option.value == nil {
             guard parts.count == 1 else { throw UsageError(description: "\(parts[0]) takes no value") }
-            record(option, "")
+            record(option, value: "")
         } else {
-            let text = parts.count == 2 ? parts[1] : try value(of: word, &rest)
+            let text = parts.count == 2 ? parts[1] : try value(of: word, rest: &rest)
             // Kafka's tools have options whose names contain the unit.
-            record(option, parts[0].hasSuffix("-ms") && Int(text) != nil ? text + "ms" : text)
+            record(option, value: parts[0].hasSuffix("-ms") && Int(text) != nil ? text + "ms" : text)
         }
     }
 
     /// Parses `-n 5`, `-n5`, and combined switches such as `-qe`.
-    private mutating func parseShort(_ word: String, _ rest: inout ArraySlice<String>) throws(UsageError) {
+    private mutating func parseShort(_ word: String, rest: inout ArraySlice<String>) throws(UsageError) {
         var letters = word.dropFirst()
         while let letter = letters.popFirst() {
             let option = try find("-\(letter)")
             if option.value == nil {
-                record(option, "")
+                record(option, value: "")
                 continue
             }
             // `-n=5` means `-n 5`, but in kcat's `-K=` the equals sign is the value.
             if letters.first == "=", letters.count > 1 { letters.removeFirst() }
-            record(option, letters.isEmpty ? try value(of: "-\(letter)", &rest) : String(letters))
+            record(option, value: letters.isEmpty ? try value(of: "-\(letter)", rest: &rest) : String(letters))
             return
         }
     }
@@ -72,21 +72,22 @@ package struct Arguments: Sendable {
             throw UsageError(description: "unknown option \(name); martlet \(command) does what kcat does with it")
         }
         let known = command.allOptions.flatMap(\.names)
-        let hint = closest(to: name, known).map { "; did you mean \($0)?" } ?? ""
+        let hint = closest(to: name, known: known).map { "; did you mean \($0)?" } ?? ""
         throw UsageError(description: "unknown option \(name)\(hint)")
     }
 
     /// Modes of kcat and the commands that replace them.
     package static let kcatModes = ["-C": "consume", "-P": "produce", "-L": "topic list", "-Q": "offsets"]
 
-    private func value(of name: String, _ rest: inout ArraySlice<String>) throws(UsageError) -> String {
+    private func value(of name: String, rest: inout ArraySlice<String>) throws(UsageError) -> String {
         guard let value = rest.popFirst() else { throw UsageError(description: "\(name) needs a value") }
         return value
     }
 
-    private mutating func record(_ option: OptionSpec, _ value: String) {
+    private mutating func record(_ option: OptionSpec, value: String) {
         if option.names.contains("--help") { wantsHelp = true }
-        // rpk asks for JSON with `--format json`. As a template, that would consume the records and print only the word.
+        // rpk asks for JSON with `--format json`. As a template, that would consume the records and print only the
+        // word.
         if option.names.contains("--format"), ["json", "ndjson"].contains(value.lowercased()),
             let output = command.option("--output")
         {
@@ -102,7 +103,7 @@ package struct Arguments: Sendable {
     package func has(_ name: String) -> Bool { !all(name).isEmpty }
 
     /// Whether a command that prints a plan must also carry it out.
-    package var isExecuted: Bool { has("--execute") && !has("--dry-run") }
+    package var shouldExecute: Bool { has("--execute") && !has("--dry-run") }
 
     /// The last value of an option.
     package func value(_ name: String) -> String? { all(name).last }
@@ -117,7 +118,8 @@ package struct Arguments: Sendable {
     package func int(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(name) else { return nil }
         guard let number = Int(text), range.contains(number) else {
-            throw UsageError(description: "\(name) \(text): expected a number from \(range.lowerBound) to \(range.upperBound)")
+            throw UsageError(
+                description: "\(name) \(text): expected a number from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
     }
@@ -136,13 +138,12 @@ package struct Arguments: Sendable {
         return duration
     }
 
-    /// Returns the values of an option, which may have several with commas between them, in the spelling of `known`. The case of
-    /// letters does not matter, nor do dashes.
+    /// Returns the comma-separated values of an option, spelled as in `known`. Matching ignores case and dashes.
     package func choices(_ name: String, of known: [String]) throws(UsageError) -> [String] {
-        func plain(_ text: some StringProtocol) -> String { text.lowercased().replacing("-", with: "") }
+        func normalized(_ text: some StringProtocol) -> String { text.lowercased().replacing("-", with: "") }
         var found: [String] = []
         for text in all(name).flatMap({ $0.split(separator: ",") }) {
-            guard let choice = known.first(where: { plain($0) == plain(text) }) else {
+            guard let choice = known.first(where: { normalized($0) == normalized(text) }) else {
                 throw UsageError(description: "\(name) \(text): expected \(known.joined(separator: ", "))")
             }
             found.append(choice)
@@ -158,7 +159,7 @@ package struct Arguments: Sendable {
     }
 
     /// Returns argument `index`. `name` is its name in the error message.
-    package func required(_ index: Int, _ name: String) throws(UsageError) -> String {
+    package func required(_ index: Int, name: String) throws(UsageError) -> String {
         guard positional.indices.contains(index) else { throw UsageError(description: "\(name) is missing") }
         return positional[index]
     }
@@ -166,7 +167,7 @@ package struct Arguments: Sendable {
     /// Returns the only argument.
     package func only(_ name: String) throws(UsageError) -> String {
         try requireAtMost(1)
-        return try required(0, name)
+        return try required(0, name: name)
     }
 
     package func requireAtMost(_ count: Int) throws(UsageError) {
@@ -176,7 +177,7 @@ package struct Arguments: Sendable {
 }
 
 /// Returns the most similar of the known words, if there is a similar one.
-package func closest(to word: String, _ known: [String]) -> String? {
+package func closest(to word: String, known: [String]) -> String? {
     let limit = max(2, word.utf8.count / 3)
     let scored = known.filter { $0.utf8.count > 2 }.map { (distance: editDistance(word, $0, limit: limit), word: $0) }
     guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }

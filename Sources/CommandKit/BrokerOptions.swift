@@ -11,20 +11,20 @@ import Reactor
 package struct BrokerOptions: Sendable {
     /// The configuration options of `broker`, `config check` and `storage format`.
     package static let specs = [
-        OptionSpec("--set", "--override", value: "KEY=VALUE", "Override a configuration key. May be repeated."),
+        OptionSpec("--set", "--override", value: "KEY=VALUE", help: "Override a configuration key. May be repeated."),
         OptionSpec("--accept-unbuilt", "Start despite keys that Martlet does not support; only log them."),
     ]
 
     private var file: String?
     private var settings: [ConfiguredValue] = []
-    private var acceptsUnbuilt = false
-    /// Whether every unknown key is a problem.
+    private var acceptsUnsupported = false
+    /// Whether any unknown setting is an error.
     package var refusesUnknown = false
     /// Whether the command starts a node. Others only need to know its log directories and place in the cluster.
     package var isForStart = true
     /// Whether the command line contains the cluster id. Then the variable CLUSTER_ID is ignored.
-    package var namesCluster = false
-    /// Whether the configuration has a file that can be read again: a pipe has no size.
+    package var hasClusterIdOption = false
+    /// Whether the configuration comes from a file that can be reread. A pipe, recognized by its size of 0, cannot.
     package var hasFile: Bool {
         guard let file else { return false }
         let attributes = (try? RealFileSystem().attributes(file)).flatMap(\.self)
@@ -34,14 +34,15 @@ package struct BrokerOptions: Sendable {
     package init(_ arguments: Arguments, file: String? = nil) throws(UsageError) {
         try arguments.requireAtMost(1)
         self.file = file ?? arguments.positional.first
-        acceptsUnbuilt = arguments.has("--accept-unbuilt")
+        acceptsUnsupported = arguments.has("--accept-unbuilt")
         for pair in arguments.all("--set") {
             guard let equals = pair.firstIndex(of: "=") else {
                 throw UsageError(description: "--set \(Arguments.key(in: pair)): expected KEY=VALUE")
             }
             settings.append(
                 ConfiguredValue(
-                    key: String(pair[..<equals]), value: String(pair[pair.index(after: equals)...]), origin: .flag, source: "--set")
+                    key: String(pair[..<equals]), value: String(pair[pair.index(after: equals)...]), origin: .flag,
+                    source: "--set")
             )
         }
     }
@@ -52,17 +53,17 @@ package struct BrokerOptions: Sendable {
         if let file { values += try BrokerOptions.read(file) }
         let variables = Process.variables
         values += try parseStoreVariables(variables) { path in try BrokerOptions.text(ofFile: path, limit: 1 << 16) }
-        values += parseEnvironment(variables.filter { !namesCluster || $0.name != "CLUSTER_ID" })
+        values += parseEnvironment(variables.filter { !hasClusterIdOption || $0.name != "CLUSTER_ID" })
         for text in ignoredVariables(variables) { Diagnostics.print("martlet: \(text)") }
         values += settings
         let files = RealFileSystem()
         return try NodeConfiguration(
-            values, acceptsUnbuilt: acceptsUnbuilt, refusesUnknown: refusesUnknown, isForStart: isForStart,
+            values, acceptsUnsupported: acceptsUnsupported, refusesUnknown: refusesUnknown, isForStart: isForStart,
             isFormatted: { (try? files.attributes($0 + "/" + MetaProperties.fileName)).flatMap(\.self) != nil },
-            readLogins: BrokerOptions.readLogins)
+            readJaasFile: BrokerOptions.readJaasFile)
     }
 
-    private static func readLogins(_ path: String) -> JaasFile {
+    private static func readJaasFile(_ path: String) -> JaasFile {
         do {
             return JaasFile(try text(ofFile: path, limit: 1 << 20))
         } catch {
@@ -90,12 +91,14 @@ package struct BrokerOptions: Sendable {
         }
     }
 
-    /// Returns defaults that depend on the system. Sealed segments may use a quarter of the process's file descriptors; the rest
-    /// is for active segments and connections.
+    /// Returns defaults that depend on the system. Sealed segments may use a quarter of the process's file descriptors;
+    /// the rest is for active segments and connections.
     private func systemDefaults() -> [ConfiguredValue] {
         let key = "martlet.open.segments.max"
-        let most = Process.raiseOpenFiles() / 4
-        guard let usual = KeyTable.broker[key]?.defaultValue.flatMap(wholeNumber), (1..<usual).contains(most) else { return [] }
-        return [ConfiguredValue(key: key, value: "\(most)", origin: .defaultValue)]
+        let limit = Process.raiseOpenFileLimit() / 4
+        guard let defaultLimit = KeyTable.broker[key]?.defaultValue.flatMap(parseInteger),
+            (1..<defaultLimit).contains(limit)
+        else { return [] }
+        return [ConfiguredValue(key: key, value: "\(limit)", origin: .defaultValue)]
     }
 }

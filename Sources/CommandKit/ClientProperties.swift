@@ -1,5 +1,5 @@
-// The properties of a client: those of a file as Kafka's tools read it, and those of `-X`, which override them. `--profile`,
-// `--command-config` or $MARTLET_CONFIG names the file; the default is the current profile.
+// Loads client properties from a Kafka-style properties file and from `-X` options, which override the file.
+// `--profile`, `--command-config` or $MARTLET_CONFIG selects the file; the default is the current profile.
 
 import Basics
 import Bytes
@@ -11,29 +11,35 @@ extension Arguments {
     /// The supported client properties, with the names of Kafka's clients and of librdkafka.
     private static let knownProperties: Set<String> =
         SecurityProperties.names.union([
-            "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset", "batch.size", "bootstrap.servers",
-            "client.id", "compression.type", "enable.auto.commit", "enable.idempotence", "group.instance.id", "group.protocol",
-            "group.remote.assignor", "heartbeat.interval.ms", "isolation.level", "key.separator", "line.separator", "linger.ms",
-            "max.poll.interval.ms", "parse.key", "partition.assignment.strategy", "print.headers", "print.key", "print.offset",
-            "print.partition", "print.timestamp", "print.value", "request.timeout.ms", "security.protocol", "session.timeout.ms",
+            "acks", "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset", "batch.size",
+            "bootstrap.servers",
+            "client.id", "compression.type", "enable.auto.commit", "enable.idempotence", "group.instance.id",
+            "group.protocol",
+            "group.remote.assignor", "heartbeat.interval.ms", "isolation.level", "key.separator", "line.separator",
+            "linger.ms",
+            "max.poll.interval.ms", "parse.key", "partition.assignment.strategy", "print.headers", "print.key",
+            "print.offset",
+            "print.partition", "print.timestamp", "print.value", "request.timeout.ms", "security.protocol",
+            "session.timeout.ms",
             "transaction.timeout.ms", "transactional.id",
         ])
 
-    /// Returns the properties of the command. The last value of a key counts. Without `withDefaults`, only the command line names
-    /// a file.
+    /// Returns the command's client properties. The last value of a property wins. If `withDefaults` is false,
+    /// $MARTLET_CONFIG and the current profile are ignored.
     package func properties(withDefaults: Bool = true) throws -> [String: String] {
-        let given = try givenProperties()
-        return try fileProperties(withDefaults: withDefaults, namesBrokers: given["bootstrap.servers"] != nil).merging(given) {
-            _, given in given
-        }
+        let given = try commandLineProperties()
+        return try fileProperties(withDefaults: withDefaults, hasExplicitBrokers: given["bootstrap.servers"] != nil)
+            .merging(given) {
+                _, given in given
+            }
     }
 
-    /// The key at the beginning of `text`, for a message. What follows may be a password.
+    /// Returns only the leading property name of `text` for use in error messages, because the rest may be a password.
     package static func key(in text: String) -> String {
         String(text.prefix { $0.isLetter || $0.isNumber || [".", "-", "_"].contains($0) })
     }
 
-    private func givenProperties() throws(UsageError) -> [String: String] {
+    private func commandLineProperties() throws(UsageError) -> [String: String] {
         var found: [String: String] = [:]
         for pair in all("-X") + all("--reader-property") + all("--formatter-property") {
             guard let equals = pair.firstIndex(of: "=") else {
@@ -43,7 +49,8 @@ extension Arguments {
             if SecurityProperties.ignored.contains(name) { continue }
             if let reason = SecurityProperties.refused[name] { throw UsageError(description: "-X \(name): \(reason)") }
             guard Arguments.knownProperties.contains(name) else {
-                let hint = closest(to: name, Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" } ?? ""
+                let hint =
+                    closest(to: name, known: Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" } ?? ""
                 throw UsageError(description: "-X \(name): unknown property\(hint)")
             }
             found[name] = String(pair[pair.index(after: equals)...])
@@ -51,8 +58,10 @@ extension Arguments {
         return found
     }
 
-    private func fileProperties(withDefaults: Bool, namesBrokers: Bool) throws -> [String: String] {
-        func variable(_ name: String) -> String? { Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value }
+    private func fileProperties(withDefaults: Bool, hasExplicitBrokers: Bool) throws -> [String: String] {
+        func variable(_ name: String) -> String? {
+            Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value
+        }
         if let name = value("--profile") {
             guard value("--command-config") == nil else {
                 throw UsageError(description: "--profile and --command-config are both given; expected one")
@@ -65,7 +74,8 @@ extension Arguments {
         guard withDefaults else { return [:] }
         if let path = variable("MARTLET_CONFIG") { return try Arguments.properties(ofFile: path) }
         // The addresses may be those of another cluster, which must not get the passwords of the current profile.
-        guard !namesBrokers, value("-b") == nil, variable("MARTLET_BROKERS") == nil, let profiles = try? Profiles(),
+        guard !hasExplicitBrokers, value("-b") == nil, variable("MARTLET_BROKERS") == nil,
+            let profiles = try? Profiles(),
             let name = profiles.current
         else {
             return [:]
@@ -74,8 +84,8 @@ extension Arguments {
         return try Arguments.properties(ofFile: profiles.path(of: name))
     }
 
-    /// Returns the supported properties of a file. Other properties are ignored, since the file may also be for a Java client.
-    /// Only an unknown property for security is an error.
+    /// Returns the supported properties of a file. Other properties are ignored, since the file may also be for a Java
+    /// client. Only an unknown property for security is an error.
     package static func properties(ofFile path: String) throws -> [String: String] {
         let limit = 1 << 20
         guard let content = try InputFile.contents(of: path, limit: limit) else {
@@ -93,19 +103,23 @@ extension Arguments {
             if Arguments.knownProperties.contains(property.key) {
                 found[property.key] = property.value
             } else if let reason = SecurityProperties.refused[property.key] {
-                throw Failure("\(property.source): \(property.key): \(reason)", .usage)
+                throw Failure("\(property.source): \(property.key): \(reason)", code: .usage)
             } else if property.key.hasPrefix("ssl.") || property.key.hasPrefix("sasl."),
                 !SecurityProperties.ignored.contains(property.key)
             {
-                let hint = closest(to: property.key, Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" } ?? ""
-                throw Failure("\(property.source): \(property.key) is unknown\(hint)", .usage)
+                let hint =
+                    closest(to: property.key, known: Arguments.knownProperties.sorted()).map { "; did you mean \($0)?" }
+                    ?? ""
+                throw Failure("\(property.source): \(property.key) is unknown\(hint)", code: .usage)
             }
         }
         return found
     }
 
     /// Returns a property as a number in `range`.
-    package func number(_ name: String, _ properties: [String: String], in range: ClosedRange<Int>) throws(UsageError) -> Int? {
+    package func number(_ name: String, properties: [String: String], in range: ClosedRange<Int>) throws(UsageError)
+        -> Int?
+    {
         guard let text = properties[name] else { return nil }
         guard let number = Int(text), range.contains(number) else {
             throw UsageError(

@@ -11,7 +11,7 @@ package struct OptionSpec: Sendable {
     package let choices: [String]
 
     /// Makes an option with a value.
-    package init(_ names: String..., value: String, choices: [String] = [], _ help: String) {
+    package init(_ names: String..., value: String, choices: [String] = [], help: String) {
         self.names = names
         self.value = value
         self.help = help
@@ -33,7 +33,8 @@ package struct CommandSpec: Sendable {
     /// Names of the command in other tools.
     let aliases: [String]
     package let summary: String
-    /// The arguments in the usage line. A command without them gets none, unless it has `takesUnlistedArgument`.
+    /// The positional arguments in the usage line. If empty, the command accepts none, unless `takesUnlistedArgument`
+    /// is set.
     package let arguments: String
     package let takesUnlistedArgument: Bool
     /// The text between usage and options.
@@ -47,9 +48,10 @@ package struct CommandSpec: Sendable {
     /// Returns the exit code. Nil for a command with subcommands.
     package let run: (@Sendable (Arguments) throws -> Int32)?
 
-    /// A command that has `run` succeeds unless that throws. One whose exit code is a part of its result has `runForCode`.
+    /// Pass `run` for a command that exits with 0 unless it throws, or `runForCode` for one that returns its exit code.
     package init(
-        name: String, aliases: [String] = [], summary: String, arguments: String = "", takesUnlistedArgument: Bool = false,
+        name: String, aliases: [String] = [], summary: String, arguments: String = "",
+        takesUnlistedArgument: Bool = false,
         details: String = "", options: [OptionSpec] = [], examples: [(line: String, meaning: String)] = [],
         subcommands: [CommandSpec] = [], isClient: Bool = true, run: (@Sendable (Arguments) throws -> Void)? = nil,
         runForCode: (@Sendable (Arguments) throws -> Int32)? = nil
@@ -74,17 +76,16 @@ package struct CommandSpec: Sendable {
         }
     }
 
-    package func isCalled(_ word: String) -> Bool { name == word || aliases.contains(word) }
+    package func hasName(_ word: String) -> Bool { name == word || aliases.contains(word) }
 
-    /// The options of the command and the common options. An option of the command replaces the common option whose first name it
-    /// has.
+    /// The command's own options plus the common ones. An own option hides a common option whose primary name it uses.
     package var allOptions: [OptionSpec] {
         let common = (isClient && run != nil ? CommandSpec.clientOptions : []) + CommandSpec.commonOptions
-        return options + common.filter { !hasOwn($0.names[0]) }
+        return options + common.filter { !definesOption($0.names[0]) }
     }
 
     /// Whether the command defines the option `name` itself. Then a common option of this name does not apply.
-    package func hasOwn(_ name: String) -> Bool { options.contains { $0.names.contains(name) } }
+    package func definesOption(_ name: String) -> Bool { options.contains { $0.names.contains(name) } }
 
     package func option(_ name: String) -> OptionSpec? { allOptions.first { $0.names.contains(name) } }
 
@@ -94,26 +95,28 @@ package struct CommandSpec: Sendable {
     ]
 
     package static let outputOption = OptionSpec(
-        "-o", "--output", value: "FORMAT", choices: ["table", "json"], "Output format: table (default) or json.")
+        "-o", "--output", value: "FORMAT", choices: ["table", "json"], help: "Output format: table (default) or json.")
     package static let headersOption = OptionSpec("--no-headers", "Print tables without headings.")
     package static let listOptions = [outputOption, headersOption]
     package static let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation.")
     package static let compressionOption = OptionSpec(
         "-z", "--compression", value: "CODEC", choices: ["none", "gzip", "snappy", "lz4", "zstd"],
-        "Compress batches: none (default), gzip, snappy, lz4 or zstd.")
+        help: "Compress batches: none (default), gzip, snappy, lz4 or zstd.")
 
     package static let clientOptions = [
         OptionSpec(
             "-b", "--bootstrap-server", "--bootstrap-servers", "--broker-list", "--brokers", value: "HOST:PORT,…",
-            "Bootstrap brokers. Default: those of the profile, $MARTLET_BROKERS, or 127.0.0.1:9092."),
-        OptionSpec("--timeout", "--timeout-ms", value: "TIME", "Timeout of each operation, such as 500ms or 1m. Default: 10s."),
+            help: "Bootstrap brokers. Default: those of the profile, $MARTLET_BROKERS, or 127.0.0.1:9092."),
+        OptionSpec(
+            "--timeout", "--timeout-ms", value: "TIME",
+            help: "Timeout of each operation, such as 500ms or 1m. Default: 10s."),
         OptionSpec(
             "--command-config", "-F", "--consumer.config", "--producer.config", value: "FILE",
-            "Read client properties from a file. Default: $MARTLET_CONFIG."),
-        OptionSpec("--profile", value: "NAME", "Use this profile. Default: that of martlet profile use."),
+            help: "Read client properties from a file. Default: $MARTLET_CONFIG."),
+        OptionSpec("--profile", value: "NAME", help: "Use this profile. Default: that of martlet profile use."),
         OptionSpec(
             "-X", "--command-property", "--property", value: "KEY=VALUE",
-            "Set a client property, such as client.id or request.timeout.ms."),
-        OptionSpec("--client-id", value: "NAME", "Client id in request headers. Default: martlet."),
+            help: "Set a client property, such as client.id or request.timeout.ms."),
+        OptionSpec("--client-id", value: "NAME", help: "Client id in request headers. Default: martlet."),
     ]
 }

@@ -1,4 +1,5 @@
-// What a person can do about a connection that failed. It depends on the properties of the client, which the error does not know.
+// Suggests fixes for connection errors. The suggestion depends on the client properties, which the error does not
+// carry.
 
 import Basics
 package import Channel
@@ -7,30 +8,32 @@ import WireProtocol
 
 package struct ConnectionAdvice: Sendable {
     private let isEncrypted: Bool
-    private let logsIn: Bool
+    private let usesSasl: Bool
     private let bootstrap: [SocketAddress]
 
     package init(_ properties: [String: String], bootstrap: [SocketAddress]) {
         let name = properties["security.protocol"]?.uppercased() ?? "PLAINTEXT"
         isEncrypted = name.hasSuffix("SSL")
-        logsIn = name.hasPrefix("SASL")
+        usesSasl = name.hasPrefix("SASL")
         self.bootstrap = bootstrap
     }
 
-    /// Returns the error, and what mends it if that is known.
+    /// Returns the error message, followed by a suggested fix if one is known.
     func text(of error: ChannelError) -> String { "\(error)" + (remedy(for: error).map { "; \($0)" } ?? "") }
 
     package func remedy(for error: ChannelError) -> String? {
         switch error {
-        case .unreachable(let address, let reason): remedy(address, reason)
-        case .closed(let address, .failed(let reason)) where error.isInsecure: tlsRemedy(address, reason.operation)
-        case .closed where error.isRefusedLogin: nil
+        case .unreachable(let address, let reason): remedy(address, reason: reason)
+        case .closed(let address, .failed(let reason)) where error.isTlsFailure:
+            tlsRemedy(address, reason: reason.operation)
+        case .closed where error.isAuthenticationFailure: nil
         case .unanswered(_, .apiVersions):
             isEncrypted
-                ? "the listener may have no TLS (-X security.protocol=\(Self.name(false, logsIn)))"
-                : "the listener may want TLS (-X security.protocol=" + (logsIn ? "SASL_SSL)" : "SSL, or SASL_SSL with a login)")
-        case .unanswered where !logsIn:
-            "the listener may want a login (-X security.protocol=\(Self.name(isEncrypted, true)), and sasl.mechanism, sasl.username "
+                ? "the listener may have no TLS (-X security.protocol=\(Self.name(false, usesSasl: usesSasl)))"
+                : "the listener may want TLS (-X security.protocol="
+                    + (usesSasl ? "SASL_SSL)" : "SSL, or SASL_SSL with a login)")
+        case .unanswered where !usesSasl:
+            "the listener may want a login (-X security.protocol=\(Self.name(isEncrypted, usesSasl: true)), and sasl.mechanism, sasl.username "
                 + "and sasl.password)"
         case .timedOut(_, .apiVersions), .malformed:
             "-b needs the port of a listener, such as 9092; this one may speak another protocol, such as HTTP"
@@ -38,8 +41,8 @@ package struct ConnectionAdvice: Sendable {
         }
     }
 
-    private static func name(_ isEncrypted: Bool, _ logsIn: Bool) -> String {
-        switch (isEncrypted, logsIn) {
+    private static func name(_ isEncrypted: Bool, usesSasl: Bool) -> String {
+        switch (isEncrypted, usesSasl) {
         case (false, false): "PLAINTEXT"
         case (true, false): "SSL"
         case (false, true): "SASL_PLAINTEXT"
@@ -47,21 +50,24 @@ package struct ConnectionAdvice: Sendable {
         }
     }
 
-    private func remedy(_ address: SocketAddress, _ reason: NetworkError) -> String? {
-        guard bootstrap.contains(address) else { return announced("an address that this machine reaches") }
+    private func remedy(_ address: SocketAddress, reason: NetworkError) -> String? {
+        guard bootstrap.contains(address) else {
+            return advertisedListenersHint("an address that this machine reaches")
+        }
         return reason.kind == .refused ? "`martlet broker` starts one, and -b HOST:PORT names another" : nil
     }
 
-    /// The address came from the brokers themselves.
-    private func announced(_ expected: String) -> String {
+    /// The hint for an address that came from cluster metadata rather than from the bootstrap list.
+    private func advertisedListenersHint(_ expected: String) -> String {
         "the brokers announce this address; their advertised.listeners needs \(expected)"
     }
 
-    /// `reason` is a text of OpenSSL.
-    private func tlsRemedy(_ address: SocketAddress, _ reason: String) -> String? {
+    /// `reason` is an OpenSSL error message.
+    private func tlsRemedy(_ address: SocketAddress, reason: String) -> String? {
         func has(_ words: String...) -> Bool { words.contains(where: reason.contains) }
         if has("mismatch") {
-            return bootstrap.contains(address) ? "-b needs one of these names" : announced("one of these names")
+            return bootstrap.contains(address)
+                ? "-b needs one of these names" : advertisedListenersHint("one of these names")
         }
         if has("issuer certificate", "self-signed", "self signed", "verify the first certificate") {
             return "-X ssl.truststore.location=FILE names the certificate of the authority that the broker's is from"
@@ -70,7 +76,7 @@ package struct ConnectionAdvice: Sendable {
             return "the listener may want a certificate (-X ssl.keystore.location=FILE)"
         }
         if has("wrong version", "packet length") {
-            return "the listener may have no TLS (-X security.protocol=\(Self.name(false, logsIn)))"
+            return "the listener may have no TLS (-X security.protocol=\(Self.name(false, usesSasl: usesSasl)))"
         }
         return nil
     }

@@ -14,7 +14,7 @@ package struct Failure: Error, CustomStringConvertible {
         case failure = 1
         case usage = 2
         case notFound = 3
-        case unauthorised = 4
+        case unauthorized = 4
         case unreachable = 5
         case underReplicated = 10
         case offline = 11
@@ -23,12 +23,12 @@ package struct Failure: Error, CustomStringConvertible {
 
     package var description: String
     package var code = Code.failure
-    /// The error of the client behind it. `Advice` finds from it what mends the failure.
+    /// The underlying client error, from which `ErrorAdvice` derives a suggested fix.
     package var cause: ClientError?
-    /// What else the user can do, if `Advice` finds nothing.
+    /// The fallback suggestion if `ErrorAdvice` has none.
     package var remedy: String?
 
-    package init(_ description: String, _ code: Code = .failure) {
+    package init(_ description: String, code: Code = .failure) {
         self.description = description
         self.code = code
     }
@@ -37,17 +37,18 @@ package struct Failure: Error, CustomStringConvertible {
         guard error != .channel(.unsupported(.metadata)) else {
             self.init(
                 "this is the port of a controller, which does not support the request; -b needs the port of a broker. "
-                    + "Controllers support martlet cluster quorum", .usage)
+                    + "Controllers support martlet cluster quorum", code: .usage)
             return
         }
-        self.init("\(error)", Failure.code(of: error))
+        self.init("\(error)", code: Failure.code(of: error))
         cause = error
     }
 
     package static func code(of error: ClientError) -> Code {
         switch error {
-        case .timedOut(_, let last): last?.isRefusedLogin ?? false ? .unauthorised : .unreachable
-        case .channel(let error): error.isRefusedLogin ? .unauthorised : error.isRetriable ? .unreachable : .failure
+        case .timedOut(_, let last): last?.isAuthenticationFailure ?? false ? .unauthorized : .unreachable
+        case .channel(let error):
+            error.isAuthenticationFailure ? .unauthorized : error.isRetriable ? .unreachable : .failure
         case .refused(let code, _): Failure.code(of: code)
         case .invalid, .bufferFull, .closed: .failure
         }
@@ -58,7 +59,7 @@ package struct Failure: Error, CustomStringConvertible {
         case .unknownTopicOrPartition, .unknownTopicId, .groupIdNotFound, .resourceNotFound: .notFound
         case .topicAuthorizationFailed, .groupAuthorizationFailed, .clusterAuthorizationFailed,
             .transactionalIdAuthorizationFailed, .delegationTokenAuthorizationFailed, .saslAuthenticationFailed:
-            .unauthorised
+            .unauthorized
         case .requestTimedOut: .unreachable
         default: .failure
         }
@@ -79,13 +80,13 @@ package struct Failure: Error, CustomStringConvertible {
 extension Failure {
     /// The topic does not exist, and brokers do not create it.
     package static func noTopic(_ name: String) -> Failure {
-        var failure = Failure("topic '\(name.printable)' does not exist", .notFound)
+        var failure = Failure("topic '\(name.printable)' does not exist", code: .notFound)
         failure.cause = .refused(.unknownTopicOrPartition, "")
         failure.remedy = "create it with `martlet topic create \(name.shellWord)`"
         return failure
     }
 
-    /// Returns the value of `body`, and throws an error of the client as a failure.
+    /// Runs `body`, rethrowing a `ClientError` as a `Failure`.
     package static func wrapping<Value>(_ body: () throws -> Value) throws -> Value {
         do {
             return try body()
@@ -94,21 +95,21 @@ extension Failure {
         }
     }
 
-    package static func reading<Value>(_ path: String, _ read: () throws(FileError) -> Value) throws(Failure) -> Value {
+    package static func reading<Value>(_ path: String, read: () throws(FileError) -> Value) throws(Failure) -> Value {
         do throws(FileError) {
             return try read()
         } catch {
-            throw reading(path, error)
+            throw reading(path, error: error)
         }
     }
 
     /// Returns a readable error for a file that cannot be read.
-    package static func reading(_ path: String, _ error: FileError) -> Failure {
+    package static func reading(_ path: String, error: FileError) -> Failure {
         let name = path.printable
         // EISDIR
         if error.errno == 21 { return Failure("\(name) is a directory, not a file") }
         switch error.kind {
-        case .notFound: return Failure("file \(name) does not exist", .notFound)
+        case .notFound: return Failure("file \(name) does not exist", code: .notFound)
         case .notPermitted: return Failure("\(name) cannot be read: permission denied")
         default: return Failure("\(error)")
         }

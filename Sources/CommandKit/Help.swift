@@ -15,7 +15,7 @@ package enum Help {
             """
         let width = commands.map(\.name.count).max() ?? 0
         for command in commands {
-            text += "  \(padded(command.name, width))  \(command.summary)\n"
+            text += "  \(padded(command.name, width: width))  \(command.summary)\n"
         }
         text += """
 
@@ -35,7 +35,7 @@ package enum Help {
         if command.run == nil {
             text += "Usage: \(name) SUBCOMMAND [options]\n\(aliases)\nSubcommands:\n"
             let width = command.subcommands.map(\.name.count).max() ?? 0
-            for sub in command.subcommands { text += "  \(padded(sub.name, width))  \(sub.summary)\n" }
+            for sub in command.subcommands { text += "  \(padded(sub.name, width: width))  \(sub.summary)\n" }
         } else {
             text += "Usage: \(name)\(command.arguments.isEmpty ? "" : " \(command.arguments)") [options]\n\(aliases)"
         }
@@ -54,12 +54,14 @@ package enum Help {
         for option in options {
             let head = option.names.joined(separator: ", ") + (option.value.map { " \($0)" } ?? "")
             text +=
-                head.count <= 30 ? "  \(padded(head, 30))  \(option.help)\n" : "  \(head)\n" + padded("", 34) + option.help + "\n"
+                head.count <= 30
+                ? "  \(padded(head, width: 30))  \(option.help)\n"
+                : "  \(head)\n" + padded("", width: 34) + option.help + "\n"
         }
         return text
     }
 
-    static func padded(_ text: String, _ width: Int) -> String {
+    static func padded(_ text: String, width: Int) -> String {
         text + String(repeating: " ", count: max(0, width - text.count))
     }
 }

@@ -1,4 +1,4 @@
-// Rows that a command prints as a table or as JSON. One list of columns has both.
+// Prints rows as a table or as JSON. A single column list defines both formats.
 
 package import Basics
 package import Bytes
@@ -10,21 +10,27 @@ package struct Listing<Row> {
         fileprivate var value: (Row) -> Json = { _ in .null }
         fileprivate var cell: ((Row) -> String)?
 
-        /// `cell` is for a table that shows other words than the value.
-        package static func both(_ heading: String, _ key: String, _ value: @escaping (Row) -> Json, cell: ((Row) -> String)? = nil)
+        /// A column in both formats. `cell` overrides the text shown in the table.
+        package static func both(
+            _ heading: String, key: String, value: @escaping (Row) -> Json, cell: ((Row) -> String)? = nil
+        )
             -> Column
         {
             Column(heading: heading, key: key, value: value, cell: cell)
         }
 
-        /// Milliseconds for programs, and a date for people.
-        package static func time(_ heading: String, _ key: String, _ time: @escaping (Row) -> Timestamp?) -> Column {
-            both(heading, key, { .optional(time($0)?.milliseconds) }, cell: { time($0).map(TimeExpression.text) ?? "-" })
+        /// A timestamp column: epoch milliseconds in JSON, a formatted date in the table.
+        package static func time(_ heading: String, key: String, time: @escaping (Row) -> Timestamp?) -> Column {
+            both(
+                heading, key: key, value: { .optional(time($0)?.milliseconds) },
+                cell: { time($0).map(TimeExpression.text) ?? "-" })
         }
 
-        package static func json(_ key: String, _ value: @escaping (Row) -> Json) -> Column { Column(key: key, value: value) }
+        package static func json(_ key: String, value: @escaping (Row) -> Json) -> Column {
+            Column(key: key, value: value)
+        }
 
-        package static func table(_ heading: String, _ cell: @escaping (Row) -> String) -> Column {
+        package static func table(_ heading: String, cell: @escaping (Row) -> String) -> Column {
             Column(heading: heading, cell: cell)
         }
     }
@@ -32,7 +38,10 @@ package struct Listing<Row> {
     private let rows: [Row]
     private let columns: [Column]
 
-    package init(_ rows: [Row], columns: [Column]) { (self.rows, self.columns) = (rows, columns) }
+    package init(_ rows: [Row], columns: [Column]) {
+        self.rows = rows
+        self.columns = columns
+    }
     package init(_ rows: [Row], _ columns: Column...) { self.init(rows, columns: columns) }
 
     /// An object for each row.
@@ -48,7 +57,7 @@ package struct Listing<Row> {
         return table
     }
 
-    /// Prints as `--output` and `--no-headers` ask. `document` puts the list into a greater JSON value.
+    /// Prints according to `--output` and `--no-headers`. `document` wraps the JSON array in an enclosing value.
     package func print(_ arguments: Arguments, document: (Json) -> Json = { $0 }) throws {
         if try arguments.wantsJson() { try document(.array(objects)).print() } else { try table.print(arguments) }
     }

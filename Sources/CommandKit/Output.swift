@@ -5,11 +5,11 @@ package import Bytes
 import Environment
 package import Reactor
 
-/// Collects bytes and writes about `pieceSize` bytes at once. Owner: the main thread.
+/// Collects bytes and writes about `chunkSize` bytes at once. Owner: the main thread.
 package final class Output {
-    static let pieceSize = 256 << 10
+    static let chunkSize = 256 << 10
 
-    private var writer = ByteWriter(capacity: Output.pieceSize + 4096)
+    private var writer = ByteWriter(capacity: Output.chunkSize + 4096)
     private let stream: StandardStream
     /// Called before the program exits because the reader has closed the pipe.
     package var onBrokenPipe: () -> Void = {}
@@ -17,35 +17,35 @@ package final class Output {
     package init(_ stream: StandardStream = .output) { self.stream = stream }
 
     package func write(_ slice: ByteSlice) throws {
-        if slice.count >= Output.pieceSize {
+        if slice.count >= Output.chunkSize {
             try flush()
             return try put(slice)
         }
         writer.write(slice)
-        if writer.count >= Output.pieceSize { try flush() }
+        if writer.count >= Output.chunkSize { try flush() }
     }
 
     package func write(_ text: String) throws {
         writer.write(utf8: text)
-        if writer.count >= Output.pieceSize { try flush() }
+        if writer.count >= Output.chunkSize { try flush() }
     }
 
     package func write(byte: UInt8) { writer.writeInteger(byte) }
 
     package func write(bytes: [UInt8]) throws {
         writer.write(bytes)
-        if writer.count >= Output.pieceSize { try flush() }
+        if writer.count >= Output.chunkSize { try flush() }
     }
 
     /// Writes the buffered bytes.
     package func flush() throws {
         guard writer.count > 0 else { return }
-        var fresh = ByteWriter(capacity: Output.pieceSize + 4096)
+        var fresh = ByteWriter(capacity: Output.chunkSize + 4096)
         swap(&fresh, &writer)
         try put(fresh.finishSlice())
     }
 
-    /// Calls `body` and writes the buffered bytes, also if `body` fails: what was printed before the error belongs to it.
+    /// Calls `body`, then flushes even if it throws, so that output written before the error is not lost.
     package func flushing<Value>(_ body: () throws -> Value) throws -> Value {
         do {
             let value = try body()
@@ -68,8 +68,8 @@ package final class Output {
     }
 }
 
-/// A table with aligned columns. Control characters in cells appear as escapes: the names of groups and clients could otherwise
-/// control the terminal.
+/// A table with aligned columns. Control characters in cells appear as escapes: the names of groups and clients could
+/// otherwise control the terminal.
 package struct TextTable {
     package var headings: [String]
     package var rows: [[String]] = []
@@ -84,7 +84,7 @@ package struct TextTable {
         var text = ""
         for row in all {
             let padded = row.enumerated().map { index, cell in
-                index == row.count - 1 ? cell : Help.padded(cell, widths[index])
+                index == row.count - 1 ? cell : Help.padded(cell, width: widths[index])
             }
             text += padded.joined(separator: "  ") + "\n"
         }

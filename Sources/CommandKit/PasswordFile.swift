@@ -1,4 +1,4 @@
-// Passwords from files, since other users of the machine can see arguments.
+// Generates passwords and reads them from files. Command-line arguments would be visible to other local users.
 
 import Basics
 import Bytes
@@ -11,7 +11,7 @@ package enum PasswordFile {
 
     /// 18 bytes are 24 characters of base64url, which need no quotes in a shell.
     package static func newPassword() -> String {
-        Base64.encode(secretBytes(18)).replacing("+", with: "-").replacing("/", with: "_")
+        Base64.encode(secureRandomBytes(18)).replacing("+", with: "-").replacing("/", with: "_")
     }
 
     /// Returns the first line of the file at `path`; - is standard input.

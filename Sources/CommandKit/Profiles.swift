@@ -1,5 +1,6 @@
-// Profiles: named sets of client properties in the user's configuration directory. Each profile is a properties file as Kafka's
-// tools read it, and only the user can read it. The file `current` has the name of the profile that commands use by default.
+// Profiles: named sets of client properties in the user's configuration directory. Each profile is a properties file as
+// Kafka's tools read it, and only the user can read it. The file `current` has the name of the profile that commands
+// use by default.
 
 import Basics
 import Bytes
@@ -8,45 +9,52 @@ import Environment
 import Reactor
 
 package struct Profiles {
-    private static let ending = ".properties"
+    private static let fileExtension = ".properties"
 
-    private let folder: String
+    private let directory: String
 
     package init() throws(Failure) {
-        func variable(_ name: String) -> String? { Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value }
-        guard let base = variable("XDG_CONFIG_HOME") ?? variable("HOME").map({ $0 + "/.config" }), base.hasPrefix("/") else {
+        func variable(_ name: String) -> String? {
+            Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value
+        }
+        guard let base = variable("XDG_CONFIG_HOME") ?? variable("HOME").map({ $0 + "/.config" }), base.hasPrefix("/")
+        else {
             throw Failure("profiles need a folder, and neither HOME nor XDG_CONFIG_HOME names one")
         }
-        folder = base + "/martlet"
+        directory = base + "/martlet"
     }
 
     /// Throws if `name` could not be part of a path.
     package static func check(_ name: String) throws(UsageError) {
-        let isFine =
+        let isValid =
             !name.hasPrefix(".") && name.utf8.count <= 64
             && name.unicodeScalars.allSatisfy { scalar in
                 scalar.isASCII
-                    && (scalar.properties.isAlphabetic || ("0"..."9").contains(scalar) || "._-".unicodeScalars.contains(scalar))
+                    && (scalar.properties.isAlphabetic || ("0"..."9").contains(scalar)
+                        || "._-".unicodeScalars.contains(scalar))
             }
-        guard isFine, !name.isEmpty else {
+        guard isValid, !name.isEmpty else {
             throw UsageError(
                 description: "'\(name.printable)' cannot be the name of a profile; expected letters, digits, . _ and -")
         }
     }
 
-    package func path(of name: String) -> String { "\(folder)/profiles/\(name)\(Profiles.ending)" }
+    package func path(of name: String) -> String { "\(directory)/profiles/\(name)\(Profiles.fileExtension)" }
 
-    private var currentPath: String { folder + "/current" }
+    private var currentPath: String { directory + "/current" }
 
     package var names: [String] {
-        let entries = (try? RealFileSystem().entries(folder + "/profiles")) ?? []
-        return entries.map(\.name).filter { $0.hasSuffix(Profiles.ending) }.map { String($0.dropLast(Profiles.ending.count)) }
+        let entries = (try? RealFileSystem().entries(directory + "/profiles")) ?? []
+        return entries.map(\.name).filter { $0.hasSuffix(Profiles.fileExtension) }.map {
+            String($0.dropLast(Profiles.fileExtension.count))
+        }
     }
 
     /// The profile that commands use by default.
     package var current: String? {
         guard let content = try? InputFile.contents(of: currentPath, limit: 1 << 10) else { return nil }
-        let name = String(decoding: content.array, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
+        let name = String(decoding: content.array, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(
+            String.init)
         return name.flatMap { (try? Profiles.check($0)) == nil ? nil : $0 }
     }
 
@@ -59,7 +67,7 @@ package struct Profiles {
         try Profiles.check(name)
         guard !names.contains(name) else { return }
         let known = names.isEmpty ? "there are none" : "there are " + names.joined(separator: ", ")
-        throw Failure("there is no profile \(name); \(known)", .notFound)
+        throw Failure("there is no profile \(name); \(known)", code: .notFound)
     }
 
     package func save(_ properties: [String: String], as name: String) throws {
@@ -73,8 +81,8 @@ package struct Profiles {
         try RealFileSystem().remove(path(of: name))
     }
 
-    /// Returns a value with the escapes of a properties file, scalar by scalar: Swift takes a backslash and an accent behind it, or a
-    /// line end of Windows, for one character.
+    /// Escapes a value for a properties file. Works on Unicode scalars because Swift treats CRLF, or a backslash
+    /// followed by a combining accent, as one `Character`.
     private static func escaped(_ text: String) -> String {
         let last = text.unicodeScalars.count - 1
         let parts = text.unicodeScalars.enumerated().map { index, scalar in

@@ -1,7 +1,7 @@
 // Shows the progress of a long command in one line of the terminal: records, bytes, and bytes per second.
 //
-// There is no progress line if standard error is not a terminal, or if a person types the input. Owner: the main thread; other
-// threads may call `clear`.
+// There is no progress line if standard error is not a terminal, or if a person types the input. Owner: the main
+// thread; other threads may call `clear`.
 
 import Basics
 import Bytes

@@ -14,25 +14,29 @@ extension Session {
         return try value(found)
     }
 
-    /// Returns the values of a key by the names of their owners.
-    package func values(of key: String, for owners: [ConfigResource]) throws -> [String: String] {
+    /// Returns the value of one setting for each resource, keyed by resource name.
+    package func values(of key: String, for resources: [ConfigResource]) throws -> [String: String] {
         var found: [String: String] = [:]
-        for part in Admin.parts(of: owners) {
+        for part in Admin.chunks(of: resources) {
             let values: [String: String] = try admin { $0.configs(part, key: key, completion: $1) }
             found.merge(values) { first, _ in first }
         }
         return found
     }
 
-    /// The number of records in each of `topics` that a share group has not begun to read, and need not do. Errors cost only the numbers.
+    /// Counts the existing records of each topic that the share group has not started reading and whose
+    /// `martlet.queue.groups` does not list the group. Best effort: errors are ignored.
     package func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
         let coordinator = coordinator(of: group)
         let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(coordinator.value, completion: $1) }) ?? []
         let named = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
         let new = topics.filter { topic in
-            !offsets.contains { $0.partition.topic == topic && $0.start >= .zero } && !splitList(named[topic] ?? "").contains(group)
+            !offsets.contains { $0.partition.topic == topic && $0.start >= .zero }
+                && !splitList(named[topic] ?? "").contains(group)
         }
-        guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else { return [] }
+        guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else {
+            return []
+        }
         return known.compactMap { topic in
             let found = (try? self.offsets(topic.topicPartitions.with([.start, .end]))) ?? []
             let count = found.reduce(0) { $0 + $1.offset.rawValue * ($1.spec == .end ? 1 : -1) }

@@ -1,5 +1,4 @@
-// The connection of a command to a cluster: an environment with one event loop, a client on it, and the means for the main thread
-// to wait for results.
+// A command's connection to a cluster: one event loop, a client on that loop, and blocking calls for the main thread.
 
 package import Basics
 import Channel
@@ -8,7 +7,8 @@ package import Environment
 package import Reactor
 import Security
 
-/// Prints the connection error if no broker responds after a second, and a message when one does again. Owner: the event loop.
+/// Prints the connection error if no broker responds after a second, and a message when one does again. Owner: the
+/// event loop.
 private final class ConnectionNotice {
     private let client: ClusterClient
     private let advice: ConnectionAdvice
@@ -16,7 +16,7 @@ private final class ConnectionNotice {
     private var hasPrinted = false
     private var last: ChannelError?
 
-    init(_ client: ClusterClient, _ advice: ConnectionAdvice) {
+    init(_ client: ClusterClient, advice: ConnectionAdvice) {
         self.client = client
         self.advice = advice
         client.onConnectionFailure = { [weak self] error in
@@ -51,7 +51,7 @@ private final class ConnectionNotice {
 }
 
 /// A client for the duration of a command.
-package final class Session: WaitingClient {
+package final class Session: BlockingClient {
     package let real: RealEnvironment
     package let loop: any EventLoop
     package let timeout: Duration
@@ -59,17 +59,18 @@ package final class Session: WaitingClient {
     private let client: Confined<ClusterClient>
     private let notice: Confined<ConnectionNotice>?
 
-    /// A session for advice is quiet and short: the user waits for the message of a failure.
-    package init(_ arguments: Arguments, isForAdvice: Bool = false, usualTimeout: Duration = .seconds(10)) throws {
+    /// `isForAdvice` creates a quiet session with a short timeout, used to diagnose a failure while the user waits for
+    /// the error message.
+    package init(_ arguments: Arguments, isForAdvice: Bool = false, defaultTimeout: Duration = .seconds(10)) throws {
         let properties = try arguments.properties()
-        timeout = isForAdvice ? .seconds(2) : try arguments.duration("--timeout") ?? usualTimeout
+        timeout = isForAdvice ? .seconds(2) : try arguments.duration("--timeout") ?? defaultTimeout
         isQuiet = isForAdvice || arguments.has("-q")
         var settings = ClientSettings(bootstrap: try arguments.bootstrap(properties))
-        let id = arguments.command.hasOwn("--client-id") ? nil : arguments.value("--client-id")
+        let id = arguments.command.definesOption("--client-id") ? nil : arguments.value("--client-id")
         settings.channel.clientId = id ?? properties["client.id"] ?? "martlet"
         settings.channel.softwareVersion = programVersion
         settings.allowsAutoCreation = properties["allow.auto.create.topics"] == "true"
-        settings.requestTimeout = max(settings.requestTimeout, usualTimeout)
+        settings.requestTimeout = max(settings.requestTimeout, defaultTimeout)
         if let text = properties["request.timeout.ms"] {
             guard let milliseconds = Int64(text), milliseconds > 0 else {
                 throw UsageError(description: "request.timeout.ms '\(text)': expected milliseconds")
@@ -80,16 +81,19 @@ package final class Session: WaitingClient {
         real.start()
         loop = real.environment.loops[0]
         do throws(SecurityError) {
-            client = Confined(try SecurityProperties.secured(real.environment, properties), settings)
+            client = Confined(
+                try SecurityProperties.secured(real.environment, properties: properties), settings: settings)
         } catch {
             throw UsageError(description: "\(error)")
         }
         let advice = ConnectionAdvice(properties, bootstrap: settings.bootstrap)
-        notice = isQuiet ? nil : loop.make { [client] in ConnectionNotice(client.value, advice) }
+        notice = isQuiet ? nil : loop.make { [client] in ConnectionNotice(client.value, advice: advice) }
     }
 
     /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.
-    package func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value {
+    package func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void)
+        -> Value
+    {
         loop.wait { [client, notice] done in
             notice?.value.schedule()
             body(client.value, done)
@@ -97,12 +101,15 @@ package final class Session: WaitingClient {
     }
 
     /// Runs an operation with a deadline and returns its value. Throws its error.
-    package func admin<Value: Sendable>(_ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void) throws -> Value
+    package func admin<Value: Sendable>(_ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void)
+        throws -> Value
     {
         try value(result(body))
     }
 
-    package func value<Value>(_ result: Result<Value, ClientError>) throws -> Value { try result.mapError(Failure.init).get() }
+    package func value<Value>(_ result: Result<Value, ClientError>) throws -> Value {
+        try result.mapError(Failure.init).get()
+    }
 
     /// Makes an object with the client inside the event loop.
     package func make<Value>(_ body: @escaping @Sendable (ClusterClient) -> Value) -> Confined<Value> {
@@ -119,8 +126,11 @@ package final class Session: WaitingClient {
 
 extension Arguments {
     package func bootstrap(_ properties: [String: String]) throws(UsageError) -> [SocketAddress] {
-        let variable = Process.variables.first { $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace) }?.value
-        let given = [("-b", value("-b")), ("bootstrap.servers", properties["bootstrap.servers"]), ("MARTLET_BROKERS", variable)]
+        let variable = Process.variables.first { $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace) }?
+            .value
+        let given = [
+            ("-b", value("-b")), ("bootstrap.servers", properties["bootstrap.servers"]), ("MARTLET_BROKERS", variable),
+        ]
         let found = given.first { $0.1 != nil }
         do throws(AddressError) {
             return try ClientSettings.addresses(found?.1 ?? "127.0.0.1:9092")
@@ -139,13 +149,16 @@ extension Arguments {
 }
 
 extension Arguments {
-    /// Asks for confirmation unless `-y` was given. Throws if the answer is not yes, or if standard input is not a terminal.
+    /// Asks for confirmation unless `-y` was given. Throws if the answer is not yes, or if standard input is not a
+    /// terminal.
     package func confirm(_ question: String) throws {
         guard !has("-y") else { return }
         guard StandardStream.input.isTerminal else {
             throw UsageError(description: "\(question) Confirm with -y, since standard input is not a terminal")
         }
         Process.write("\(question) [y/N] ", toError: true)
-        guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else { throw Failure("nothing was changed") }
+        guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {
+            throw Failure("nothing was changed")
+        }
     }
 }

@@ -1,4 +1,5 @@
-// Converts configuration values with units, such as retention.ms=1d and segment.bytes=1GiB, to the plain numbers of the protocol.
+// Converts configuration values with units, such as retention.ms=1d and segment.bytes=1GiB, to the plain numbers of the
+// protocol.
 //
 //     time   250ms  10s  5m  12h  7d  1w        becomes the unit of the key: .ms, .seconds, .minutes, .hours
 //     size   512K  10M  1G  or  512KiB  10MiB  1GiB   powers of 1024;   512KB  10MB  1GB   powers of 1000
@@ -22,8 +23,8 @@ package enum ByteSize {
         var factor: Int64 = 1
         for _ in 0..<power { factor *= unit == "b" ? 1000 : 1024 }
         if let whole = Int64(digits) {
-            let (bytes, isTooMuch) = whole.multipliedReportingOverflow(by: factor)
-            return isTooMuch ? nil : bytes
+            let (bytes, didOverflow) = whole.multipliedReportingOverflow(by: factor)
+            return didOverflow ? nil : bytes
         }
         return Int64(exactly: (number * Double(factor)).rounded())
     }
@@ -45,7 +46,10 @@ package enum ByteSize {
     package static func text(_ bytes: Int64) -> String {
         let names = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
         var (divisor, index): (Int64, Int) = (1, 0)
-        while index < names.count - 1, bytes / divisor >= 1024 { (divisor, index) = (divisor * 1024, index + 1) }
+        while index < names.count - 1, bytes / divisor >= 1024 {
+            divisor = divisor * 1024
+            index += 1
+        }
         let tenths = bytes % divisor * 10 / divisor
         return "\(bytes / divisor)" + (tenths == 0 ? "" : ".\(tenths)") + names[index]
     }
@@ -72,18 +76,18 @@ package enum SettingUnit: Equatable {
         }
     }
 
-    /// Returns a readable form of a value, such as `7d` for 604800000 milliseconds, or nil if there is none. A small value has its unit, too:
-    /// who writes 7 may mean days.
-    package static func meaning(of value: String, _ key: String) -> String? {
+    /// Returns a readable form of a value, such as `7d` for 604800000 milliseconds, or nil if there is none. Small
+    /// values get a unit too, because a user who wrote 7 may have meant days.
+    package static func humanReadable(of value: String, key: String) -> String? {
         guard let number = Int64(value) else { return nil }
-        let isEndless = number == .max || (number == -1 && key.contains("retention"))
+        let isUnlimited = number == .max || (number == -1 && key.contains("retention"))
         switch SettingUnit(key) {
         case .none: return nil
-        case _ where isEndless: return "no limit"
+        case _ where isUnlimited: return "no limit"
         case .bytes: return number < 0 ? nil : number < 1024 ? "\(number) bytes" : ByteSize.text(number)
         case .time(let factor, _):
-            let (milliseconds, isTooMuch) = number.multipliedReportingOverflow(by: factor)
-            guard !isTooMuch, milliseconds >= 0 else { return nil }
+            let (milliseconds, didOverflow) = number.multipliedReportingOverflow(by: factor)
+            guard !didOverflow, milliseconds >= 0 else { return nil }
             guard milliseconds >= 1000 else { return "\(milliseconds) ms" }
             let units: [(Int64, String)] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")]
             return units.first { milliseconds % $0.0 == 0 }.map { "\(milliseconds / $0.0)\($0.1)" }
@@ -92,8 +96,8 @@ package enum SettingUnit: Equatable {
 }
 
 package enum SettingValue {
-    /// Converts the value of `name` to the form of the protocol. Values without a unit and unknown keys stay unchanged; the
-    /// broker checks them.
+    /// Converts the value of `name` to the form of the protocol. Values without a unit and unknown keys stay unchanged;
+    /// the broker checks them.
     package static func plain(_ text: String, of name: String, in table: KeyTable) throws(UsageError) -> String {
         guard let key = table[name], key.kind == .int || key.kind == .long else { return text }
         let word = String(text.drop { $0 == " " })
@@ -103,8 +107,9 @@ package enum SettingValue {
             throw UsageError(description: "\(name)=\(text): expected \(expected(unit))")
         }
         guard key.kind == .long || Int32(exactly: number) != nil else {
-            let most = SettingUnit.meaning(of: "\(Int32.max)", name).map { " (\($0))" } ?? ""
-            throw UsageError(description: "\(name)=\(text): the value \(number) is above the maximum of \(Int32.max)\(most)")
+            let maxText = SettingUnit.humanReadable(of: "\(Int32.max)", key: name).map { " (\($0))" } ?? ""
+            throw UsageError(
+                description: "\(name)=\(text): the value \(number) is above the maximum of \(Int32.max)\(maxText)")
         }
         return "\(number)"
     }
@@ -115,7 +120,8 @@ package enum SettingValue {
         case .bytes: return ByteSize.bytes(text)
         case .time(let factor, _):
             // A longer duration does not fit into nanoseconds.
-            guard let milliseconds = TimeExpression.duration(text)?.wholeMilliseconds, milliseconds < .max / 1_000_000 else {
+            guard let milliseconds = TimeExpression.duration(text)?.wholeMilliseconds, milliseconds < .max / 1_000_000
+            else {
                 return nil
             }
             return milliseconds % factor == 0 ? milliseconds / factor : nil

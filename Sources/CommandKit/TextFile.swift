@@ -5,18 +5,18 @@ import Bytes
 import Reactor
 
 package enum TextFile {
-    private static let sizeMax = 256 << 20
+    private static let maxSize = 256 << 20
 
     /// Returns the text of a file, or of standard input for `-`.
     package static func read(_ path: String) throws -> String {
-        guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: sizeMax) else {
-            let most = ByteSize.text(Int64(clamping: sizeMax))
-            throw Failure("\(path): the file is larger than the limit of \(most)", .usage)
+        guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: maxSize) else {
+            let most = ByteSize.text(Int64(clamping: maxSize))
+            throw Failure("\(path): the file is larger than the limit of \(most)", code: .usage)
         }
         do {
             return try decodeText(bytes.array)
         } catch {
-            throw Failure("\(path): \(error)", .usage)
+            throw Failure("\(path): \(error)", code: .usage)
         }
     }
 }
@@ -31,7 +31,7 @@ extension JsonValue {
             self = try JsonReader.read(ByteSlice(text.utf8))
         } catch {
             let line = text.utf8.prefix(error.position).count { $0 == 0x0a } + 1
-            throw Failure("\(path), line \(line): invalid JSON: \(error.reason)", .usage)
+            throw Failure("\(path), line \(line): invalid JSON: \(error.reason)", code: .usage)
         }
     }
 }

@@ -1,4 +1,4 @@
-// The less frequent broker keys of SASL. `BrokerKeys+Security` has the others. The columns are described in `KeyTable`.
+// Less common SASL broker settings; the rest are in `securityKeys`. See `KeyTable` for the column format.
 
 let saslKeys = """
     # SASL; a listener whose protocol is SASL_PLAINTEXT or SASL_SSL switches it on

@@ -1,4 +1,4 @@
-// Broker keys for security, quotas and tuning. The columns are described in `KeyTable`.
+// Broker settings for security, quotas and tuning. See `KeyTable` for the column format.
 
 let securityKeys = """
     # TLS: each key may have the prefix listener.name.<name in lower case>. for one listener

@@ -1,6 +1,7 @@
-// Keys of a node (server.properties) as in Kafka 4.4. The columns are described in `KeyTable`.
+// Broker settings (server.properties), following Kafka 4.4. See `KeyTable` for the column format.
 
-let brokerKeys = nodeKeys + listenerKeys + logKeys + coordinatorKeys + remoteStorageKeys + saslKeys + securityKeys + tuningKeys
+let brokerKeys =
+    nodeKeys + listenerKeys + logKeys + coordinatorKeys + remoteStorageKeys + saslKeys + securityKeys + tuningKeys
 
 private let nodeKeys = """
     # The node and its place in the cluster

@@ -3,7 +3,7 @@
 import Basics
 
 extension ConfigurationKey {
-    /// Returns why `text` is not a valid value of this key, in the words of Kafka, or nil if it is valid.
+    /// Returns Kafka's error message if `text` is invalid for this setting, or nil if it is valid.
     package func validationError(for text: String) -> String? {
         switch kind {
         case .bool:
@@ -16,11 +16,11 @@ extension ConfigurationKey {
             guard let value = Int64(trimmed(text)) else { return "Not a number of type LONG" }
             return rangeError(for: Double(value))
         case .double:
-            guard let value = realNumber(text) else { return "Not a number of type DOUBLE" }
+            guard let value = parseDouble(text) else { return "Not a number of type DOUBLE" }
             return rangeError(for: value)
         case .string where range == .addresses:
             return ConnectionOverrides(text) == nil
-                ? "\(name) must be a list of IP addresses or up to \(ConnectionOverrides.namesMax) host names with a number each, such as"
+                ? "\(name) must be a list of IP addresses or up to \(ConnectionOverrides.maxNames) host names with a number each, such as"
                     + " 10.0.0.7:20,::1:5" : nil
         case .string where range == .shareStart:
             return ShareStart(text) == nil
@@ -34,12 +34,14 @@ extension ConfigurationKey {
                 ? "\(name) must be the literal '*' or a list of replicas in the following format:"
                     + " [partitionId]:[brokerId],[partitionId]:[brokerId],..." : nil
         case .list where range == .delays:
-            return delayList(text) == nil
-                ? "\(name) must be a list of delays with their units, such as 500ms,10s,5m,2h, each up to a week, or rocketmq" : nil
+            return parseDelayList(text) == nil
+                ? "\(name) must be a list of delays with their units, such as 500ms,10s,5m,2h, each up to a week, or rocketmq"
+                : nil
         case .list where range == .clients:
             guard let wrong = splitList(text).first(where: { ClientMatch($0) == nil }) else { return nil }
             let known = ClientMatch.Attribute.allCases.map(\.rawValue).joined(separator: ", ")
-            return "Illegal client matching pattern: \(wrong). Write ATTRIBUTE=EXPRESSION; there are the attributes \(known)"
+            return
+                "Illegal client matching pattern: \(wrong). Write ATTRIBUTE=EXPRESSION; there are the attributes \(known)"
         case .list:
             guard case .oneOf(let choices) = range else { return nil }
             let items = splitList(text)
@@ -48,38 +50,43 @@ extension ConfigurationKey {
         }
     }
 
-    private func choiceReason(_ choices: [String]) -> String { "String must be one of: " + choices.joined(separator: ", ") }
+    private func choiceReason(_ choices: [String]) -> String {
+        "String must be one of: " + choices.joined(separator: ", ")
+    }
 
     private func rangeError(for value: Double) -> String? {
-        if case .oneOf(let choices) = range, !choices.contains(spelled(value)) {
+        if case .oneOf(let choices) = range, !choices.contains(formatted(value)) {
             return "Value must be one of: " + choices.joined(separator: ", ")
         }
         guard case .between(let low, let high) = range else { return nil }
-        if let low, value < low { return "Value must be at least \(spelled(low))" }
-        if let high, value > high { return "Value must be no more than \(spelled(high))" }
+        if let low, value < low { return "Value must be at least \(formatted(low))" }
+        if let high, value > high { return "Value must be no more than \(formatted(high))" }
         return nil
     }
 
-    func spelled(_ number: Double) -> String {
+    func formatted(_ number: Double) -> String {
         number == number.rounded() && abs(number) < 1e15 ? String(Int64(number)) : String(number)
     }
 }
 
 /// Parses a whole number. White space around it is ignored.
-package func wholeNumber(_ text: String) -> Int? { Int(text) ?? Int(trimmed(text)) }
+package func parseInteger(_ text: String) -> Int? { Int(text) ?? Int(trimmed(text)) }
 
 /// Returns whether a value is true. White space and case are ignored.
 package func isTrue(_ text: String) -> Bool { trimmed(text).lowercased() == "true" }
 
-/// Parses a number. White space around it is ignored. Returns nil for NaN: no range excludes it, and no integer can be made of it.
-package func realNumber(_ text: String) -> Double? {
+/// Parses a number, ignoring surrounding whitespace. Rejects NaN, which passes every range check and cannot be
+/// converted to an integer.
+package func parseDouble(_ text: String) -> Double? {
     guard let number = Double(trimmed(text)), !number.isNaN else { return nil }
     return number
 }
 
-/// Parses delays with their units: `500ms,10s,5m,2h`, or the name of known ones. Returns nil if the text is invalid.
-package func delayList(_ text: String) -> [Duration]? {
-    let units: [(name: String, milliseconds: Int)] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)]
+/// Parses a list of delays such as `500ms,10s,5m,2h`, or the preset `rocketmq`. Returns nil if invalid.
+package func parseDelayList(_ text: String) -> [Duration]? {
+    let units: [(name: String, milliseconds: Int)] = [
+        ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000),
+    ]
     var delays: [Duration] = []
     for item in splitList(trimmed(text) == "rocketmq" ? TimeExpression.rocketMqDelays : text) {
         guard let unit = units.first(where: { item.hasSuffix($0.name) && Int(item.dropLast($0.name.count)) != nil }),

@@ -24,7 +24,7 @@ package struct ConfiguredValue: Hashable, Sendable {
     package var key: String
     package var value: String
     package var origin: ConfigurationOrigin
-    /// The place for messages: `server.properties:5`, `KAFKA_LOG_DIRS` or `--set`. Empty if there is none.
+    /// The location shown in error messages, such as `server.properties:5`, `KAFKA_LOG_DIRS` or `--set`. May be empty.
     package var source: String
 
     package init(key: String, value: String, origin: ConfigurationOrigin, source: String = "") {
@@ -35,11 +35,11 @@ package struct ConfiguredValue: Hashable, Sendable {
     }
 }
 
-/// A problem with a configuration, as a text for people.
+/// A human-readable configuration error.
 package struct ConfigurationProblem: Error, Hashable, Sendable, CustomStringConvertible {
     package var key: String
     package var reason: String
-    /// The place of the value, as in `ConfiguredValue`.
+    /// Where the value was set, as in `ConfiguredValue`.
     package var source: String
 
     package init(key: String, reason: String, source: String = "") {

@@ -1,26 +1,29 @@
-// Maps environment variables to keys as Kafka's container images do: `KAFKA_LOG_DIRS` is `log.dirs`, two underscores mean an
-// underscore and three mean a dash. `CLUSTER_ID` is the id with which empty log directories are formatted.
+// Maps environment variables to keys as Kafka's container images do: `KAFKA_LOG_DIRS` is `log.dirs`, two underscores
+// mean an underscore and three mean a dash. `CLUSTER_ID` is the id with which empty log directories are formatted.
 //
-// Other programs also set variables that begin with KAFKA_: Kafka's scripts and tools, and Kubernetes for a service with the name
-// kafka. These must not prevent a start.
+// Other programs also set variables that begin with KAFKA_: Kafka's scripts and tools, and Kubernetes for a service
+// with the name kafka. These must not prevent a start.
 
 import Basics
 
-/// Returns the keys with values from environment variables. Variables that match no key are ignored.
+/// Returns the settings defined by environment variables, ignoring variables that match no setting.
 package func parseEnvironment(_ variables: [(name: String, value: String)]) -> [ConfiguredValue] {
     var values = variables.compactMap { name, value -> ConfiguredValue? in
-        guard storeVariables[name] == nil, let key = keys(ofVariable: name).first(where: isKnown), !isOfKubernetes(name, value)
+        guard storeVariables[name] == nil, let key = keys(ofVariable: name).first(where: isKnown),
+            !isServiceLinkVariable(name, value: value)
         else { return nil }
         return ConfiguredValue(key: key, value: value, origin: .environment, source: name)
     }
-    // Kafka takes any text: the ids of many compose files are not in its own form.
+    // Like Kafka, accept any string: many Compose files use cluster IDs that are not in Kafka's UUID format.
     let id = trimmed(variables.first { $0.name == clusterIdVariable }?.value ?? "")
     if !id.isEmpty {
-        values.insert(ConfiguredValue(key: "cluster.id", value: id, origin: .environment, source: clusterIdVariable), at: 0)
+        values.insert(
+            ConfiguredValue(key: "cluster.id", value: id, origin: .environment, source: clusterIdVariable), at: 0)
     }
-    // Kafka's manuals give the file with logins to its process in this way.
+    // Kafka's documentation passes the JAAS file this way.
     if let path = variables.last(where: { $0.name == "KAFKA_OPTS" }).flatMap({ JaasFile.path(inOptions: $0.value) }) {
-        values.insert(ConfiguredValue(key: JaasFile.key, value: path, origin: .environment, source: "KAFKA_OPTS"), at: 0)
+        values.insert(
+            ConfiguredValue(key: JaasFile.key, value: path, origin: .environment, source: "KAFKA_OPTS"), at: 0)
     }
     return (ImageDefaults.apply(to: variables) ? ImageDefaults.values : []) + values
 }
@@ -28,48 +31,53 @@ package func parseEnvironment(_ variables: [(name: String, value: String)]) -> [
 /// The cluster id for directories that are formatted at this start. It has no effect on formatted directories.
 let clusterIdVariable = "CLUSTER_ID"
 
-/// Returns warnings for variables that look like keys but have no effect.
+/// Returns warnings for variables that look like settings but have no effect.
 package func ignoredVariables(_ variables: [(name: String, value: String)]) -> [String] {
     variables.compactMap { name, value in
         let keys = keys(ofVariable: name)
-        guard !keys.isEmpty, !keys.contains(where: isKnown), !isOfKubernetes(name, value), !variablesOfScripts.contains(name),
+        guard !keys.isEmpty, !keys.contains(where: isKnown), !isServiceLinkVariable(name, value: value),
+            !scriptVariables.contains(name),
             storeVariables[name] == nil
         else {
             return nil
         }
-        if let old = keys.lazy.compactMap(ObsoleteKey.init(name:)).first { return "\(name) is ignored: \(old.replacement)" }
+        if let old = keys.lazy.compactMap(ObsoleteKey.init(name:)).first {
+            return "\(name) is ignored: \(old.replacement)"
+        }
         guard let key = keys.last, let similar = KeyTable.broker.suggestion(for: key) else { return nil }
         return "\(name) is ignored; did you mean \(variable(ofKey: similar))?"
     }
 }
 
 /// Variables of the scripts in Kafka's images and of Martlet's commands.
-private let variablesOfScripts: Set<String> = [
-    "KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS",
-    "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME",
+private let scriptVariables: Set<String> = [
+    "KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL",
+    "KAFKA_JMX_HOSTNAME",
     "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS", ImageDefaults.variable,
 ]
 
-/// The keys for the variables of RabbitMQ's image.
-private let variablesOfRabbitMq = [
+/// Maps the RabbitMQ image's variables to settings.
+private let rabbitMqVariables = [
     "RABBITMQ_DEFAULT_USER": "martlet.amqp.default.user", "RABBITMQ_DEFAULT_PASS": "martlet.amqp.default.password",
     "RABBITMQ_DEFAULT_VHOST": "martlet.amqp.default.vhost",
 ]
 
 /// Whether Kubernetes or a container link has made the variable for a service: `KAFKA_PORT=tcp://10.0.0.1:9092`,
 /// `KAFKA_SERVICE_HOST`.
-private func isOfKubernetes(_ name: String, _ value: String) -> Bool {
+private func isServiceLinkVariable(_ name: String, value: String) -> Bool {
     if ["tcp://", "udp://", "sctp://"].contains(where: value.hasPrefix) { return true }
-    let words = name.split(separator: "_")
-    guard let service = words.firstIndex(of: "SERVICE"), words.indices.contains(service + 1) else {
+    let tokens = name.split(separator: "_")
+    guard let service = tokens.firstIndex(of: "SERVICE"), tokens.indices.contains(service + 1) else {
         // KAFKA_PORT_9092_TCP_ADDR
-        return words.contains("TCP") || words.contains("UDP") || words.contains("SCTP")
+        return tokens.contains("TCP") || tokens.contains("UDP") || tokens.contains("SCTP")
     }
-    return ["HOST", "PORT"].contains(words[service + 1])
+    return ["HOST", "PORT"].contains(tokens[service + 1])
 }
 
 private func isKnown(_ key: String) -> Bool {
-    KeyTable.broker[key] != nil || NodeConfiguration.unbuiltFamilies.contains { key.hasPrefix($0) && key != $0 }
+    KeyTable.broker[key] != nil || NodeConfiguration.unsupportedPrefixes.contains { key.hasPrefix($0) && key != $0 }
 }
 
 private func variable(ofKey key: String) -> String {
@@ -77,9 +85,10 @@ private func variable(ofKey key: String) -> String {
     return key.hasPrefix("martlet.") ? stem : "KAFKA_" + stem
 }
 
-/// Returns the possible keys of a variable: by the rule of Kafka's images, and with dashes and underscores exchanged.
+/// Returns a variable's candidate setting names: by the Kafka image convention, and with dashes and underscores
+/// swapped.
 private func keys(ofVariable name: String) -> [String] {
-    if let key = variablesOfRabbitMq[name] { return [key] }
+    if let key = rabbitMqVariables[name] { return [key] }
     guard name.hasPrefix("KAFKA_") || name.hasPrefix("MARTLET_") else { return [] }
     let stem = (name.hasPrefix("KAFKA_") ? name.dropFirst(6) : name[...]).lowercased()
     func key(two: String, three: String) -> String {
@@ -89,11 +98,12 @@ private func keys(ofVariable name: String) -> [String] {
     return [key(two: "_", three: "-"), key(two: "-", three: "_")]
 }
 
-// MARK: Stores
+// MARK: Keystores and truststores
 
 /// Where Kafka's images have key stores, trust stores, and files with their passwords.
-private let storeFolder = "/etc/kafka/secrets/"
-/// By the variable that names a file there: the key, and whether the file has its value.
+private let storeDirectory = "/etc/kafka/secrets/"
+/// For each variable that names a file in that directory: the setting, and whether its value is the file's content
+/// rather than its path.
 private let storeVariables: [String: (key: String, isInFile: Bool)] = [
     "KAFKA_SSL_KEYSTORE_FILENAME": ("ssl.keystore.location", false),
     "KAFKA_SSL_KEYSTORE_CREDENTIALS": ("ssl.keystore.password", true),
@@ -102,13 +112,13 @@ private let storeVariables: [String: (key: String, isInFile: Bool)] = [
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": ("ssl.truststore.password", true),
 ]
 
-/// Returns the keys that the variables for stores stand for. `read` returns the text of the file at a path.
+/// Returns the settings defined by the keystore and truststore variables. `read` returns a file's content.
 package func parseStoreVariables(
     _ variables: [(name: String, value: String)], read: (String) throws -> String
 ) rethrows -> [ConfiguredValue] {
     try variables.compactMap { name, value in
         guard let (key, isInFile) = storeVariables[name], !value.isEmpty else { return nil }
-        let path = storeFolder + value
+        let path = storeDirectory + value
         let text = isInFile ? String(try read(path).split(whereSeparator: \.isNewline).first ?? "") : path
         return ConfiguredValue(key: key, value: text, origin: .environment, source: name)
     }

@@ -1,6 +1,6 @@
-// Keys of groups and client metrics subscriptions as in Kafka 4.4. The columns are described in `KeyTable`. Keys of Martlet begin
-// with `martlet.`, and `share.release.backoff.` is of Kafka 4.5. DescribeConfigs returns them only if they have a value, so that Kafka's
-// tools see only keys that they know.
+// Group and client metrics subscription settings, following Kafka 4.4. See `KeyTable` for the column format. Settings
+// prefixed `martlet.` are extensions, and `share.release.backoff.` comes from Kafka 4.5. DescribeConfigs returns these
+// only when set, so Kafka's tools otherwise see only settings they know.
 
 let groupKeys = """
     consumer.session.timeout.ms | int | 45000 | 1.. | c | works | The time without a heartbeat after which the coordinator removes a member.
@@ -48,23 +48,24 @@ let clientMetricsKeys = """
     """
 
 extension ConfigurationKey {
-    /// Whether Kafka 4.4 has no such key of topics or groups.
-    package var isAddition: Bool {
+    /// Whether this topic or group setting does not exist in Kafka 4.4.
+    package var isExtension: Bool {
         name.hasPrefix("martlet.") || name.hasPrefix("share.release.backoff.") || name == "durability"
     }
 
-    /// Whether responses have this key of a topic only if it has a value, as Kafka has it with internal keys.
+    /// Whether responses include this topic setting only when it is set, as Kafka does for internal settings.
     package var isListedOnlyIfSet: Bool { name.hasPrefix("internal.") || name.hasPrefix("martlet.") }
 }
 
-/// Returns the broker key for the default of a group key, or nil if there is none.
+/// Returns the broker setting that provides a group setting's default, if any.
 package func groupSynonym(of key: String) -> String? {
     if key == "streams.assignor.name" { return "group.streams.assignors" }
     let synonym = "group." + key
     return KeyTable.broker[synonym] == nil ? nil : synonym
 }
 
-/// An entry of the key `match` (KIP-714): an expression that an attribute of the client must match, such as `client_id=shop-.*`.
+/// An entry of the key `match` (KIP-714): an expression that an attribute of the client must match, such as
+/// `client_id=shop-.*`.
 package struct ClientMatch: Hashable, Sendable {
     package enum Attribute: String, CaseIterable, Sendable {
         case instance = "client_instance_id"

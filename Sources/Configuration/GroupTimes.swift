@@ -1,45 +1,48 @@
-// Limits of group configurations (KIP-848). Each value must be in the range that the node configures, and the heartbeat interval
-// must be below the session timeout.
+// Limits of group configurations (KIP-848). Each value must be in the range that the node configures, and the heartbeat
+// interval must be below the session timeout.
 
-/// A group key with the broker keys for its minimum and maximum.
+/// A group setting and the broker settings that define its bounds.
 private struct BoundedSetting {
-    /// The group key. The broker key of its default has the prefix `group.`.
+    /// The group setting's name. Its default comes from the broker setting with the added prefix `group.`.
     var key: String
-    var least: String?
-    var most: String?
+    var minSetting: String?
+    var maxSetting: String?
 }
 
 extension NodeConfiguration {
-    /// Returns a problem with the limits of a group that has the configuration `group`. Without one, checks the node's defaults.
+    /// Returns the first bounds violation in the group configuration `group`. If `group` is empty, checks the node's
+    /// defaults.
     package func problem(withTimesOf group: [String: String] = [:]) -> ConfigurationProblem? {
         for setting in NodeConfiguration.boundedSettings {
-            let (key, value) = value(of: setting.key, group)
-            let isBelow = setting.least.map { value < int($0) } ?? false
-            let isAbove = setting.most.map { value > int($0) } ?? false
+            let (key, value) = value(of: setting.key, group: group)
+            let isBelow = setting.minSetting.map { value < int($0) } ?? false
+            let isAbove = setting.maxSetting.map { value > int($0) } ?? false
             guard isBelow || isAbove else { continue }
-            let range = [setting.least, setting.most].compactMap(\.self).map { "\($0) is \(int($0))" }
+            let range = [setting.minSetting, setting.maxSetting].compactMap(\.self).map { "\($0) is \(int($0))" }
             return ConfigurationProblem(
                 key: key, reason: "\(value) is out of range: \(range.joined(separator: ", "))")
         }
-        let mostDelay = int("group.share.max.release.backoff.ms")
+        let maxDelay = int("group.share.max.release.backoff.ms")
         for key in ["share.release.backoff.ms", "share.release.backoff.max.ms"] {
-            guard let value = group[key].flatMap(wholeNumber), value > mostDelay else { continue }
+            guard let value = group[key].flatMap(parseInteger), value > maxDelay else { continue }
             return ConfigurationProblem(
-                key: key, reason: "\(value) is out of range: group.share.max.release.backoff.ms is \(mostDelay)")
+                key: key, reason: "\(value) is out of range: group.share.max.release.backoff.ms is \(maxDelay)")
         }
         for family in ["consumer", "share", "streams"] {
-            let heartbeat = value(of: "\(family).heartbeat.interval.ms", group)
-            let session = value(of: "\(family).session.timeout.ms", group)
+            let heartbeat = value(of: "\(family).heartbeat.interval.ms", group: group)
+            let session = value(of: "\(family).session.timeout.ms", group: group)
             guard heartbeat.value < session.value else {
                 return ConfigurationProblem(
-                    key: heartbeat.key, reason: "\(heartbeat.value) must be less than \(session.key), which is \(session.value)")
+                    key: heartbeat.key,
+                    reason: "\(heartbeat.value) must be less than \(session.key), which is \(session.value)")
             }
         }
         return nil
     }
 
-    /// Returns a problem with the name of the group's dead-letter topic. `cluster` has the changeable configuration of all brokers.
-    package func problem(withDeadLettersOf group: [String: String], _ cluster: [String: String]) -> ConfigurationProblem? {
+    /// Validates the group's dead-letter topic name. `cluster` is the cluster-wide dynamic configuration.
+    package func problem(withDeadLettersOf group: [String: String], cluster: [String: String]) -> ConfigurationProblem?
+    {
         let key = "errors.deadletterqueue.topic.name"
         guard let name = group[key], !name.isEmpty else { return nil }
         let prefixKey = "errors.deadletterqueue.topic.name.prefix"
@@ -54,27 +57,31 @@ extension NodeConfiguration {
         return nil
     }
 
-    /// Returns the value for a group key, and the key that contains it.
-    private func value(of key: String, _ group: [String: String]) -> (key: String, value: Int) {
-        if let own = group[key].flatMap(wholeNumber) { return (key, own) }
+    /// Returns a group setting's effective value and the name of the setting that supplied it.
+    private func value(of key: String, group: [String: String]) -> (key: String, value: Int) {
+        if let own = group[key].flatMap(parseInteger) { return (key, own) }
         return ("group." + key, int("group." + key))
     }
 
     private static let boundedSettings: [BoundedSetting] = {
         var settings = ["consumer", "share", "streams"].flatMap { family in
-            ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"].map { bounded(family, $0) }
+            ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"].map { bounded(family, name: $0) }
         }
-        settings += ["delivery.count.limit", "record.lock.duration.ms", "partition.max.record.locks"].map { bounded("share", $0) }
+        settings += ["delivery.count.limit", "record.lock.duration.ms", "partition.max.record.locks"].map {
+            bounded("share", name: $0)
+        }
         settings += [
-            BoundedSetting(key: "streams.num.warmup.replicas", most: "group.streams.max.warmup.replicas"),
-            BoundedSetting(key: "streams.num.standby.replicas", most: "group.streams.max.standby.replicas"),
-            BoundedSetting(key: "streams.task.offset.interval.ms", least: "group.streams.min.task.offset.interval.ms"),
+            BoundedSetting(key: "streams.num.warmup.replicas", maxSetting: "group.streams.max.warmup.replicas"),
+            BoundedSetting(key: "streams.num.standby.replicas", maxSetting: "group.streams.max.standby.replicas"),
+            BoundedSetting(
+                key: "streams.task.offset.interval.ms", minSetting: "group.streams.min.task.offset.interval.ms"),
         ]
         return settings
     }()
 
-    private static func bounded(_ family: String, _ name: String) -> BoundedSetting {
+    private static func bounded(_ family: String, name: String) -> BoundedSetting {
         BoundedSetting(
-            key: "\(family).\(name)", least: "group.\(family).min.\(name)", most: "group.\(family).max.\(name)")
+            key: "\(family).\(name)", minSetting: "group.\(family).min.\(name)",
+            maxSetting: "group.\(family).max.\(name)")
     }
 }

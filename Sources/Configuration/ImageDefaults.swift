@@ -1,5 +1,6 @@
-// The defaults of the container images. Nothing outside a container can reach its loopback address, so the listeners bind to all
-// addresses. The values rank below every other source, so that a mounted configuration file can close a port.
+// The defaults of the container images. Nothing outside a container can reach its loopback address, so the listeners
+// bind to all addresses. The values rank below every other source, so that a mounted configuration file can close a
+// port.
 
 package enum ImageDefaults {
     /// The images set this variable to `true`.

@@ -1,7 +1,7 @@
 // The configuration keys of Kafka 4.4 and their support in Martlet.
 //
-// The table is text with one key in each line, so that it is easy to read and compare. `ConfigurationKey.parse` parses a line; a
-// test checks all lines. The columns are separated by `|`:
+// The table is text with one key in each line, so that it is easy to read and compare. `ConfigurationKey.parse` parses
+// a line; a test checks all lines. The columns are separated by `|`:
 //
 //     name | type | default | range | mode | support | description
 //
@@ -15,7 +15,7 @@
 
 import Basics
 
-/// A configuration key.
+/// The definition of a setting: its type, default, valid range, update mode and support level.
 package struct ConfigurationKey: Sendable {
     package enum Kind: String, Sendable {
         case bool, int, long, double, string, list, password
@@ -39,7 +39,7 @@ package struct ConfigurationKey: Sendable {
         case replicas
         /// Addresses and host names with a number each, as `ConnectionOverrides` reads them.
         case addresses
-        /// Durations, as `delayList` reads them.
+        /// Durations, as `parseDelayList` reads them.
         case delays
         /// Entries that `ClientMatch` reads.
         case clients
@@ -57,8 +57,8 @@ package struct ConfigurationKey: Sendable {
     package let support: Support
     package let summary: String
 
-    /// Parses a line of a table. Returns nil unless it has seven valid columns. It works on bytes, since every start of the program parses
-    /// some hundred lines.
+    /// Parses a line of a table. Returns nil unless it has seven valid columns. It works on bytes, since every start of
+    /// the program parses some hundred lines.
     static func parse(_ line: ArraySlice<UInt8>) -> ConfigurationKey? {
         let columns = line.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false).map(column)
         guard columns.count == 7 else { return nil }
@@ -76,7 +76,8 @@ package struct ConfigurationKey: Sendable {
     /// The text between the spaces that align the columns.
     private static func column(_ bytes: ArraySlice<UInt8>) -> String {
         let space = UInt8(ascii: " ")
-        guard let first = bytes.firstIndex(where: { $0 != space }), let last = bytes.lastIndex(where: { $0 != space }) else {
+        guard let first = bytes.firstIndex(where: { $0 != space }), let last = bytes.lastIndex(where: { $0 != space })
+        else {
             return ""
         }
         return String(decoding: bytes[first...last], as: UTF8.self)
@@ -102,7 +103,7 @@ package struct ConfigurationKey: Sendable {
     }
 }
 
-/// A set of keys that can be found by name.
+/// Setting definitions, indexed by name.
 package struct KeyTable: Sendable {
     package let keys: [ConfigurationKey]
     private let positions: [String: Int]
@@ -120,8 +121,7 @@ package struct KeyTable: Sendable {
 
     package subscript(name: String) -> ConfigurationKey? { positions[name].map { keys[$0] } }
 
-    /// Returns the most similar key, if there is a similar one. Case is ignored, and so is the difference between points,
-    /// underscores and dashes.
+    /// Returns the closest setting name, if any is similar. Ignores case and treats dots, underscores and dashes alike.
     package func suggestion(for name: String) -> String? {
         var name = trimmed(name).lowercased().replacing("_", with: ".").replacing("-", with: ".")
         for prefix in ["kafka.", "cfg."] where name.hasPrefix(prefix) { name.removeFirst(prefix.count) }
@@ -132,22 +132,25 @@ package struct KeyTable: Sendable {
         return best.name
     }
 
-    /// Broker keys for Kafka's own tests. As in Kafka, DescribeConfigs returns them only if they have a value.
+    /// Kafka's internal test settings. As in Kafka, DescribeConfigs returns them only when set.
     package static let internalKeys: Set<String> = [
         "controller.performance.always.log.threshold.ms", "controller.performance.sample.period.ms",
         "group.consumer.regex.refresh.interval.ms", "group.share.dlq.manager.class.name",
         "group.share.initialize.retry.interval.ms", "group.share.persister.class.name",
         "internal.metadata.delete.delay.millis", "internal.metadata.log.segment.bytes",
-        "internal.metadata.max.batch.size.in.bytes", "log.initial.task.delay.ms", "producer.id.expiration.check.interval.ms",
+        "internal.metadata.max.batch.size.in.bytes", "log.initial.task.delay.ms",
+        "producer.id.expiration.check.interval.ms",
         "remote.log.index.file.cache.ttl.ms", "remote.log.manager.task.retry.backoff.max.ms",
-        "remote.log.manager.task.retry.backoff.ms", "remote.log.manager.task.retry.jitter", "server.max.startup.time.ms",
+        "remote.log.manager.task.retry.backoff.ms", "remote.log.manager.task.retry.jitter",
+        "server.max.startup.time.ms",
         "share.coordinator.cold.partition.snapshot.interval.ms", "share.coordinator.state.topic.prune.interval.ms",
         "unclean.leader.election.interval.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
     ]
 
-    /// Whether `name` may be the key of a plug-in: it is neither a known key nor similar to one.
+    /// Whether `name` could be a plugin setting: it is neither a known setting nor a likely misspelling of one.
     package static func isCustom(_ name: String) -> Bool {
-        broker[name] == nil && ObsoleteKey(name: name) == nil && !NodeConfiguration.unbuiltFamilies.contains(where: name.hasPrefix)
+        broker[name] == nil && ObsoleteKey(name: name) == nil
+            && !NodeConfiguration.unsupportedPrefixes.contains(where: name.hasPrefix)
             && broker.suggestion(for: name) == nil
     }
 
@@ -157,10 +160,11 @@ package struct KeyTable: Sendable {
     package static let clientMetrics = KeyTable(clientMetricsKeys)
 }
 
-/// Returns `text` without white space at both ends, including the special spaces of editors and web pages.
+/// Trims whitespace, including Unicode spaces pasted from editors and web pages.
 func trimmed(_ text: some StringProtocol) -> String {
     let scalars = text.unicodeScalars
-    guard let first = scalars.firstIndex(where: { !isBlank($0) }), let last = scalars.lastIndex(where: { !isBlank($0) }) else {
+    guard let first = scalars.firstIndex(where: { !isBlank($0) }), let last = scalars.lastIndex(where: { !isBlank($0) })
+    else {
         return ""
     }
     return String(String.UnicodeScalarView(scalars[first...last]))

@@ -1,22 +1,25 @@
-// Keys for one listener: `listener.name.<name in lower case>.<key>`, which override the key without the prefix. Keys for one mechanism of
-// a listener have that before the key: `listener.name.clients.plain.sasl.jaas.config`.
+// Per-listener settings, `listener.name.<lowercase name>.<setting>`, which override the unprefixed setting.
+// Per-mechanism settings also name the SASL mechanism: `listener.name.clients.plain.sasl.jaas.config`.
 
 package struct ListenerKey {
-    /// What one running broker can change by AlterConfigs (KIP-226): where its certificates are.
+    /// Keystore and truststore settings, which AlterConfigs can change on a running broker (KIP-226).
     private static let storeKeys: Set<String> = [
-        "ssl.key.password", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.location", "ssl.keystore.password",
+        "ssl.key.password", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.location",
+        "ssl.keystore.password",
         "ssl.keystore.type", "ssl.truststore.certificates", "ssl.truststore.location", "ssl.truststore.password",
         "ssl.truststore.type",
     ]
 
     private static let prefix = "listener.name."
-    private static let others = ["max.connections", "max.connection.creation.rate", "connections.max.reauth.ms"]
+    private static let connectionKeys = [
+        "max.connections", "max.connection.creation.rate", "connections.max.reauth.ms",
+    ]
 
     /// The name of the listener, in upper case as in `listeners`.
     package let listener: String
     package let key: ConfigurationKey
 
-    /// Nil unless `name` has the prefix and ends with a key that a listener can have.
+    /// Returns nil unless `name` has the prefix and ends with a setting that is valid per listener.
     package init?(_ name: String) {
         guard name.hasPrefix(ListenerKey.prefix) else { return nil }
         let rest = name.dropFirst(ListenerKey.prefix.count)
@@ -26,22 +29,23 @@ package struct ListenerKey {
             own.removeFirst(mechanism.count + 1)
         }
         guard let key = KeyTable.broker[own],
-            key.name.hasPrefix("ssl.") || key.name.hasPrefix("sasl.") || ListenerKey.others.contains(key.name)
+            key.name.hasPrefix("ssl.") || key.name.hasPrefix("sasl.") || ListenerKey.connectionKeys.contains(key.name)
         else { return nil }
-        // Without a mechanism the logins would have no effect.
+        // A JAAS configuration has no effect without a mechanism prefix.
         if own == rest[rest.index(after: dot)...], own == "sasl.jaas.config" { return nil }
         listener = rest[..<dot].uppercased()
         self.key = key
     }
 
-    /// Returns what is wrong with a name that begins with the prefix, in any case of letters, and is no key of a listener; else
-    /// nil.
+    /// Explains why a name with the listener prefix (in any case) is not a valid listener setting, or returns nil.
     static func advice(on name: String) -> String? {
-        let small = name.lowercased()
-        guard small.hasPrefix(prefix), ListenerKey(name) == nil else { return nil }
-        if ListenerKey(small) != nil { return "must be in lower case: \(small)" }
-        let parts = small.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
-        guard parts.count == 2, !parts[0].isEmpty else { return "names no key; expected \(prefix)<name in lower case>.<key>" }
+        let lowercased = name.lowercased()
+        guard lowercased.hasPrefix(prefix), ListenerKey(name) == nil else { return nil }
+        if ListenerKey(lowercased) != nil { return "must be in lower case: \(lowercased)" }
+        let parts = lowercased.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
+        guard parts.count == 2, !parts[0].isEmpty else {
+            return "names no key; expected \(prefix)<name in lower case>.<key>"
+        }
         if parts[1] == "sasl.jaas.config" {
             return "needs the mechanism before the key, such as \(prefix)\(parts[0]).plain.sasl.jaas.config"
         }
@@ -60,27 +64,32 @@ package struct ListenerKey {
         return "is an unknown key; did you mean \(prefix)\(parts[0]).\(mechanism)\(similar)?"
     }
 
-    /// Whether `name` says where the certificates of a listener are.
-    package static func isStore(_ name: String) -> Bool { ListenerKey(name).map { storeKeys.contains($0.key.name) } ?? false }
+    /// Whether `name` is a listener's keystore or truststore setting.
+    package static func isStore(_ name: String) -> Bool {
+        ListenerKey(name).map { storeKeys.contains($0.key.name) } ?? false
+    }
 
     static func name(_ key: String, of listener: String) -> String { prefix + listener.lowercased() + "." + key }
 }
 
 extension KeyTable {
-    /// Whether nobody may see the value of `name`. That of an unknown key may belong to a plug-in, and any of those be a password.
-    package func isSecret(_ name: String) -> Bool { (self[name] ?? ListenerKey(name)?.key).map { $0.kind == .password } ?? true }
+    /// Whether the value of `name` must be redacted. Unknown settings are redacted because they may be plugin
+    /// passwords.
+    package func isSecret(_ name: String) -> Bool {
+        (self[name] ?? ListenerKey(name)?.key).map { $0.kind == .password } ?? true
+    }
 }
 
 extension NodeConfiguration {
-    /// Returns what Martlet makes of a broker key, also of one for a listener, an old one or one for a plug-in.
+    /// Returns the support level of a broker setting, including per-listener, obsolete and plugin settings.
     package static func support(of name: String) -> ConfigurationKey.Support {
         if let key = KeyTable.broker[name] ?? ListenerKey(name)?.key { return key.support }
         if ObsoleteKey(name: name) != nil { return .pointless }
-        return unbuiltFamilies.contains(where: name.hasPrefix) ? .refused : .later
+        return unsupportedPrefixes.contains(where: name.hasPrefix) ? .refused : .later
     }
 
-    /// Returns the value of `key` for `listener`, and the name of the key that has it. `changes` has what was changed while the node
-    /// runs.
+    /// Returns the value of `key` for `listener` and the setting that supplied it. `changes` contains dynamic
+    /// overrides.
     package func value(
         _ key: String, for listener: String, changes: [String: String] = [:]
     ) -> (name: String, value: String)? {
@@ -90,27 +99,28 @@ extension NodeConfiguration {
         return self[key].map { (key, $0) }
     }
 
-    /// Returns the value of `key` for a mechanism of `listener`, and the name of the key that has it.
-    package func value(_ key: String, for listener: String, _ mechanism: String) -> (name: String, value: String)? {
+    /// Returns the value of `key` for a SASL mechanism on `listener` and the setting that supplied it.
+    package func value(_ key: String, for listener: String, mechanism: String) -> (name: String, value: String)? {
         let own = ListenerKey.name("\(mechanism.lowercased()).\(key)", of: listener)
         if let value = configured[own]?.value { return (own, value) }
         return value(key, for: listener)
     }
 
-    /// Returns `ssl.client.auth` of a listener. Where clients log in, it counts only with the prefix of the listener, as in Kafka.
-    package func clientCertificates(for listener: String) -> String? {
+    /// Returns a listener's `ssl.client.auth`. As in Kafka, SASL listeners honor only the listener-prefixed form.
+    package func sslClientAuth(for listener: String) -> String? {
         guard let found = value("ssl.client.auth", for: listener) else { return nil }
         return found.name == "ssl.client.auth" && saslListeners.contains(listener) ? nil : found.value
     }
 
-    /// Finds keys for listeners that the node does not have: their settings would have no effect.
+    /// Reports settings that refer to nonexistent listeners and so would have no effect.
     func misnamedListenerKeys(_ protocols: [String: String]) -> [ConfigurationProblem] {
         let known = Set(protocols.keys).union(controllerListenerNames).union(listeners.map(\.name))
             .union(amqpListeners.map(\.name).filter { $0 == NodeConfiguration.secureAmqpName })
         return configured.keys.sorted().compactMap { name in
             guard let key = ListenerKey(name), !known.contains(key.listener) else { return nil }
             return ConfigurationProblem(
-                key: name, reason: "names the listener \(key.listener); expected one of \(known.sorted().joined(separator: ", "))")
+                key: name,
+                reason: "names the listener \(key.listener); expected one of \(known.sorted().joined(separator: ", "))")
         }
     }
 }

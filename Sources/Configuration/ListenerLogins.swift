@@ -1,8 +1,9 @@
-// Who may log in at a listener with SASL, and how this node logs in at the same listener of others.
+// Reads and validates each listener's SASL configuration, both for authenticating clients and for authenticating this
+// node to its peers.
 
 package import Basics
 
-/// The mechanisms of SASL that are served.
+/// The supported SASL mechanisms.
 package let saslMechanisms = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
 
 extension NodeConfiguration {
@@ -11,20 +12,20 @@ extension NodeConfiguration {
         splitList(value("sasl.enabled.mechanisms", for: listener)?.value ?? "").map { $0.uppercased() }
     }
 
-    private func loginKey(_ listener: String, _ mechanism: String) -> String {
+    private func jaasConfigKey(_ listener: String, mechanism: String) -> String {
         ListenerKey.name("\(mechanism.lowercased()).sasl.jaas.config", of: listener)
     }
 
-    /// Returns the login settings of a mechanism; nil if there are none.
-    package func login(_ listener: String, _ mechanism: String) -> JaasEntry? {
-        guard let text = configured[loginKey(listener, mechanism)]?.value else {
+    /// Returns a mechanism's JAAS entry, if any.
+    package func jaasEntry(_ listener: String, mechanism: String) -> JaasEntry? {
+        guard let text = configured[jaasConfigKey(listener, mechanism: mechanism)]?.value else {
             return jaasFile?.entry(listener, module: NodeConfiguration.loginModule(mechanism))
         }
         return try? JaasEntry(text)
     }
 
-    /// The mechanism by which this node logs in at `listener` of other nodes; nil if it never connects there.
-    package func ownMechanism(for listener: String) -> (key: String, name: String)? {
+    /// The mechanism this node uses to authenticate to `listener` on other nodes, or nil if it never connects there.
+    package func outboundMechanism(for listener: String) -> (key: String, name: String)? {
         let key: String
         if controllerListenerNames.first == listener {
             key = "sasl.mechanism.controller.protocol"
@@ -36,20 +37,25 @@ extension NodeConfiguration {
         return (key, self[key]?.uppercased() ?? "")
     }
 
-    /// The class of Java whose options a mechanism has.
+    /// The name of the Java login module for a mechanism.
     private static func loginModule(_ mechanism: String) -> String {
         ["PLAIN": "PlainLoginModule", "OAUTHBEARER": "OAuthBearerLoginModule"][mechanism] ?? "ScramLoginModule"
     }
 
-    /// Finds what would let nobody log in, or keep this node out of its cluster.
-    func loginProblems() -> [ConfigurationProblem] {
+    /// Reports settings that would prevent all clients from authenticating or keep this node out of its cluster.
+    func authenticationProblems() -> [ConfigurationProblem] {
         if let problem = jaasFile?.problem, let listener = saslListeners.first {
-            return [ConfigurationProblem(key: JaasFile.key, reason: "\(self[JaasFile.key] ?? ""), for \(listener): \(problem)")]
+            return [
+                ConfigurationProblem(
+                    key: JaasFile.key, reason: "\(self[JaasFile.key] ?? ""), for \(listener): \(problem)")
+            ]
         }
-        return saslListeners.flatMap { listener in offerProblems(listener) + ownLoginProblems(listener) }
+        return saslListeners.flatMap { listener in
+            enabledMechanismProblems(listener) + outboundAuthenticationProblems(listener)
+        }
     }
 
-    private func offerProblems(_ listener: String) -> [ConfigurationProblem] {
+    private func enabledMechanismProblems(_ listener: String) -> [ConfigurationProblem] {
         guard listeners.contains(where: { $0.name == listener }) else { return [] }
         let key = value("sasl.enabled.mechanisms", for: listener)?.name ?? "sasl.enabled.mechanisms"
         let offered = mechanisms(of: listener)
@@ -71,14 +77,14 @@ extension NodeConfiguration {
                         + " they have logged in; use PLAIN or OAUTHBEARER")
             ]
         }
-        return offered.compactMap { mechanism in loginProblem(listener, mechanism) }
+        return offered.compactMap { mechanism in jaasProblem(listener, mechanism: mechanism) }
             + (offered.contains("OAUTHBEARER") ? tokenProblems(listener) : [])
     }
 
-    /// Finds what would let anybody in who has a token of any kind.
+    /// Reports OAUTHBEARER settings that would accept arbitrary tokens.
     private func tokenProblems(_ listener: String) -> [ConfigurationProblem] {
         func setting(_ key: String) -> (name: String, value: String) {
-            value(key, for: listener, "OAUTHBEARER") ?? (key, "")
+            value(key, for: listener, mechanism: "OAUTHBEARER") ?? (key, "")
         }
         func problem(_ key: String, _ reason: String) -> ConfigurationProblem {
             ConfigurationProblem(key: setting(key).name, reason: reason)
@@ -92,21 +98,23 @@ extension NodeConfiguration {
             ]
         }
         return ["audience", "issuer"].compactMap { claim in
-            let (expected, allowed) = ("sasl.oauthbearer.expected.\(claim)", "sasl.oauthbearer.allow.unverified.\(claim)")
+            let expected = "sasl.oauthbearer.expected.\(claim)"
+            let allowed = "sasl.oauthbearer.allow.unverified.\(claim)"
             guard setting(expected).value.isEmpty, !isTrue(setting(allowed).value) else { return nil }
             return problem(
                 expected, "is missing, so that tokens for others would be accepted; \(allowed)=true allows that")
         }
     }
 
-    private func loginProblem(_ listener: String, _ mechanism: String) -> ConfigurationProblem? {
-        let key = loginKey(listener, mechanism)
+    private func jaasProblem(_ listener: String, mechanism: String) -> ConfigurationProblem? {
+        let key = jaasConfigKey(listener, mechanism: mechanism)
         guard let text = configured[key]?.value else {
-            guard mechanism == "PLAIN", login(listener, mechanism) == nil else { return nil }
+            guard mechanism == "PLAIN", jaasEntry(listener, mechanism: mechanism) == nil else { return nil }
             let file = self[JaasFile.key].map { path in
                 let modules = jaasFile?.section(listener)?.map(\.module) ?? []
                 return "; the section KafkaServer of \(path) has "
-                    + (modules.isEmpty ? "no module" : "only \(modules.joined(separator: ", "))") + ", not PlainLoginModule"
+                    + (modules.isEmpty ? "no module" : "only \(modules.joined(separator: ", "))")
+                    + ", not PlainLoginModule"
             }
             return ConfigurationProblem(
                 key: key,
@@ -117,7 +125,8 @@ extension NodeConfiguration {
             let entry = try JaasEntry(text)
             let module = NodeConfiguration.loginModule(mechanism)
             guard entry.module == module else {
-                return ConfigurationProblem(key: key, reason: "names the module \(entry.module); \(mechanism) needs \(module)")
+                return ConfigurationProblem(
+                    key: key, reason: "names the module \(entry.module); \(mechanism) needs \(module)")
             }
             return nil
         } catch {
@@ -125,19 +134,20 @@ extension NodeConfiguration {
         }
     }
 
-    private func ownLoginProblems(_ listener: String) -> [ConfigurationProblem] {
-        guard hasQuorumPeers, let own = ownMechanism(for: listener) else { return [] }
+    private func outboundAuthenticationProblems(_ listener: String) -> [ConfigurationProblem] {
+        guard hasQuorumPeers, let own = outboundMechanism(for: listener) else { return [] }
         guard saslMechanisms.contains(own.name) else {
             return [
                 ConfigurationProblem(
-                    key: own.key, reason: "\(own.name) is not served; expected one of \(saslMechanisms.joined(separator: ", "))")
+                    key: own.key,
+                    reason: "\(own.name) is not served; expected one of \(saslMechanisms.joined(separator: ", "))")
             ]
         }
-        // What tokens need is checked where they are asked for.
-        guard own.name != "OAUTHBEARER", login(listener, own.name)?.account == nil else { return [] }
+        // OAUTHBEARER settings are validated where tokens are requested.
+        guard own.name != "OAUTHBEARER", jaasEntry(listener, mechanism: own.name)?.account == nil else { return [] }
         return [
             ConfigurationProblem(
-                key: loginKey(listener, own.name),
+                key: jaasConfigKey(listener, mechanism: own.name),
                 reason: "needs username and password, by which this node logs in at others")
         ]
     }

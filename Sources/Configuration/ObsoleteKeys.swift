@@ -1,13 +1,12 @@
-// Broker keys of earlier Kafka versions that Kafka 4 does not have, with their replacements.
+// Broker settings that no longer exist in Kafka 4, and their replacements.
 
-/// A key of an earlier Kafka version.
 struct ObsoleteKey: Sendable {
-    /// The replacement, as a text after the name of the key.
+    /// Migration advice, printed after the setting's name.
     let replacement: String
-    /// Whether the node may start without the key. Other keys mean that it belongs to a ZooKeeper cluster.
+    /// Whether the setting can be ignored. False if it implies that the node belongs to a ZooKeeper cluster.
     let isHarmless: Bool
 
-    /// Returns nil if `name` is a current key or never was a key.
+    /// Returns nil unless `name` is an obsolete setting.
     init?(name: String) {
         if let replacement = ObsoleteKey.replacements[name] {
             self.init(replacement, isHarmless: name != "zookeeper.connect")

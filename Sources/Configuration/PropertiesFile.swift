@@ -1,8 +1,9 @@
-// Parses `server.properties` files like java.util.Properties, in the encodings of editors.
+// Parses `server.properties` files like java.util.Properties, accepting the encodings that common editors produce.
 
 package import Basics
 
-/// Returns the text of a properties file in UTF-8 or UTF-16, with or without a byte order mark. Comments may have any encoding.
+/// Returns the text of a properties file in UTF-8 or UTF-16, with or without a byte order mark. Comments may have any
+/// encoding.
 package func propertiesText(_ bytes: [UInt8]) throws(TextEncodingError) -> String {
     do throws(TextEncodingError) {
         return try decodeText(bytes)
@@ -14,19 +15,19 @@ package func propertiesText(_ bytes: [UInt8]) throws(TextEncodingError) -> Strin
 
 /// Replaces all bytes beyond ASCII in comments by question marks.
 private func withPlainComments(_ bytes: [UInt8]) -> [UInt8] {
-    let feed = UInt8(ascii: "\n")
+    let lineFeed = UInt8(ascii: "\n")
     var isContinued = false
-    let lines = bytes.split(separator: feed, omittingEmptySubsequences: false).map { line -> [UInt8] in
+    let lines = bytes.split(separator: lineFeed, omittingEmptySubsequences: false).map { line -> [UInt8] in
         let isPlain = !isContinued && isComment(line.drop(while: isSpace))
         isContinued = !isPlain && line.last == backslash
         return isPlain ? line.map { $0 < 0x80 ? $0 : UInt8(ascii: "?") } : Array(line)
     }
-    return Array(lines.joined(separator: [feed]))
+    return Array(lines.joined(separator: [lineFeed]))
 }
 
-/// Parses the text of a properties file like java.util.Properties: lines of the form `key=value`, `key: value` or `key value`,
-/// comments with `#` and `!`, and a backslash at the end that continues the line. The parser works on bytes, so that a combining
-/// character does not hide the separator before it. `file` is the name for messages.
+/// Parses the text of a properties file like java.util.Properties: lines of the form `key=value`, `key: value` or `key
+/// value`, comments with `#` and `!`, and a backslash at the end that continues the line. The parser works on bytes, so
+/// that a combining character does not hide the separator before it. `file` is the name for messages.
 package func parseProperties(_ text: String, file: String = "") -> [ConfiguredValue] {
     var values: [ConfiguredValue] = []
     var pending: (line: Int, text: [UInt8])?
@@ -38,18 +39,21 @@ package func parseProperties(_ text: String, file: String = "") -> [ConfiguredVa
         var joined = pending ?? (index + 1, [])
         joined.text += isContinued ? content.dropLast() : content
         pending = isContinued ? joined : nil
-        if !isContinued { values.append(splitProperty(joined.text, source(ofLine: joined.line))) }
+        if !isContinued { values.append(splitProperty(joined.text, source: source(ofLine: joined.line))) }
     }
-    if let pending, !pending.text.isEmpty { values.append(splitProperty(pending.text, source(ofLine: pending.line))) }
+    if let pending, !pending.text.isEmpty {
+        values.append(splitProperty(pending.text, source: source(ofLine: pending.line)))
+    }
     return values
 }
 
 /// Splits the text at line feeds, carriage returns, and pairs of both.
 private func lines(of text: String) -> [ArraySlice<UInt8>] {
-    let (feed, back) = (UInt8(ascii: "\n"), UInt8(ascii: "\r"))
-    return Array(text.utf8).split(separator: feed, omittingEmptySubsequences: false).flatMap { line in
-        let line = line.last == back ? line.dropLast() : line
-        return line.split(separator: back, omittingEmptySubsequences: false)
+    let lineFeed = UInt8(ascii: "\n")
+    let carriageReturn = UInt8(ascii: "\r")
+    return Array(text.utf8).split(separator: lineFeed, omittingEmptySubsequences: false).flatMap { line in
+        let line = line.last == carriageReturn ? line.dropLast() : line
+        return line.split(separator: carriageReturn, omittingEmptySubsequences: false)
     }
 }
 
@@ -59,7 +63,7 @@ private func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 || by
 
 private let backslash = UInt8(ascii: "\\")
 
-private func splitProperty(_ line: [UInt8], _ source: String) -> ConfiguredValue {
+private func splitProperty(_ line: [UInt8], source: String) -> ConfiguredValue {
     let isSeparator = { (byte: UInt8) in byte == UInt8(ascii: "=") || byte == UInt8(ascii: ":") }
     var end = line.startIndex
     while end < line.endIndex, !isSeparator(line[end]), !isSpace(line[end]) { end += line[end] == backslash ? 2 : 1 }
@@ -70,8 +74,8 @@ private func splitProperty(_ line: [UInt8], _ source: String) -> ConfiguredValue
     return ConfiguredValue(key: unescaped(line[..<end]), value: unescaped(value), origin: .file, source: source)
 }
 
-/// Replaces the escapes of tabs, line feeds, carriage returns, form feeds and `\uXXXX` by their characters. A backslash before any
-/// other byte is removed.
+/// Replaces the escapes of tabs, line feeds, carriage returns, form feeds and `\uXXXX` by their characters. A backslash
+/// before any other byte is removed.
 private func unescaped(_ bytes: ArraySlice<UInt8>) -> String {
     var text: [UInt8] = []
     var rest = bytes
@@ -95,7 +99,9 @@ private func unescaped(_ bytes: ArraySlice<UInt8>) -> String {
 
 /// Parses the digits after `\u`. A character above U+FFFF needs two escapes, as in UTF-16.
 private func escapedCharacter(_ rest: inout ArraySlice<UInt8>) -> Character {
-    func unit(_ digits: ArraySlice<UInt8>) -> UInt32? { UInt32(String(decoding: digits.prefix(4), as: UTF8.self), radix: 16) }
+    func unit(_ digits: ArraySlice<UInt8>) -> UInt32? {
+        UInt32(String(decoding: digits.prefix(4), as: UTF8.self), radix: 16)
+    }
     guard let first = unit(rest) else {
         rest = rest.dropFirst(4)
         return "\u{fffd}"

@@ -3,10 +3,11 @@
 package enum ShareStart: Hashable, Sendable {
     case earliest
     case latest
-    /// At the first record that is not older.
+    /// The first record no older than the duration.
     case age(Duration)
 
-    /// Parses `earliest`, `latest`, or `by_duration:` and a duration, such as `by_duration:PT1H`. Returns nil for any other text.
+    /// Parses `earliest`, `latest`, or `by_duration:` and a duration, such as `by_duration:PT1H`. Returns nil for any
+    /// other text.
     package init?(_ text: String) {
         let prefix = "by_duration:"
         switch text {
@@ -30,21 +31,23 @@ extension Duration {
         guard rest.first == "P" else { return nil }
         let halves = rest.dropFirst().split(separator: "T", maxSplits: 1, omittingEmptySubsequences: false)
         guard halves.count == 2 ? !halves[1].isEmpty : !halves[0].isEmpty,
-            let days = Duration.seconds(halves[0], [("D", 86400)]),
-            let time = halves.count == 2 ? Duration.seconds(halves[1], [("H", 3600), ("M", 60), ("S", 1)]) : 0
+            let days = Duration.seconds(halves[0], units: [("D", 86400)]),
+            let time = halves.count == 2 ? Duration.seconds(halves[1], units: [("H", 3600), ("M", 60), ("S", 1)]) : 0
         else { return nil }
-        // Nobody has records that are 30,000 years old.
+        // Clamp to about 30,000 years to avoid overflow.
         let seconds = min(max(isNegative ? -(days + time) : days + time, -1e12), 1e12)
         self = .milliseconds(Int64(seconds * 1000))
     }
 
     /// Adds numbers that have units, in the order of `units`. Only seconds may have a fraction.
-    private static func seconds(_ text: Substring, _ units: [(name: Character, seconds: Double)]) -> Double? {
-        var (rest, sum) = (text, 0.0)
+    private static func seconds(_ text: Substring, units: [(name: Character, seconds: Double)]) -> Double? {
+        var rest = text
+        var sum = 0.0
         for unit in units {
             guard let end = rest.firstIndex(of: unit.name) else { continue }
             let number = rest[..<end]
-            guard number.allSatisfy({ "0123456789+-".contains($0) || unit.name == "S" && $0 == "." }), let value = Double(number)
+            guard number.allSatisfy({ "0123456789+-".contains($0) || unit.name == "S" && $0 == "." }),
+                let value = Double(number)
             else { return nil }
             sum += value * unit.seconds
             rest = rest[rest.index(after: end)...]

@@ -1,5 +1,6 @@
-// The throttled replicas of a topic: `leader.replication.throttled.replicas` and `follower.replication.throttled.replicas`
-// (KIP-73). The value is `*` for all, or a list `partition:broker,partition:broker,…`.
+// The throttled replicas of a topic: `leader.replication.throttled.replicas` and
+// `follower.replication.throttled.replicas` (KIP-73). The value is `*` for all, or a list
+// `partition:broker,partition:broker,…`.
 
 /// A set of replicas of a topic.
 package struct ThrottledReplicas: Hashable, Sendable {
@@ -21,13 +22,14 @@ package struct ThrottledReplicas: Hashable, Sendable {
         guard !isAll, !text.isEmpty else { return }
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
             let parts = trimmed(item).split(separator: ":", omittingEmptySubsequences: false)
-            guard parts.count == 2, let partition = Int32(parts[0]), let broker = Int32(parts[1]), partition >= 0, broker >= 0
+            guard parts.count == 2, let partition = Int32(parts[0]), let broker = Int32(parts[1]), partition >= 0,
+                broker >= 0
             else { return nil }
             entries.append(Entry(partition: partition, broker: broker))
         }
     }
 
-    package func names(broker: Int32) -> Bool { isAll || entries.contains { $0.broker == broker } }
+    package func includes(broker: Int32) -> Bool { isAll || entries.contains { $0.broker == broker } }
 
     package func contains(partition: Int32, broker: Int32) -> Bool {
         isAll || (!entries.isEmpty && entries.contains(Entry(partition: partition, broker: broker)))

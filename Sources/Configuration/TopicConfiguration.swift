@@ -15,10 +15,10 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var isCompacted = false
     /// Whether old records are deleted by age and size.
     package var hasDeletePolicy = true
-    package var messageBytesMax = 1_048_588
+    package var maxMessageBytes = 1_048_588
     package var usesLogAppendTime = false
-    package var timestampBeforeMax: Int64 = .max
-    package var timestampAfterMax: Int64 = 3_600_000
+    package var maxTimestampBefore: Int64 = .max
+    package var maxTimestampAfter: Int64 = 3_600_000
     package var minimumInSync = 1
     package var allowsUncleanElection = false
     package var segmentBytes = 1 << 30
@@ -41,44 +41,49 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var throttledLeaders = ThrottledReplicas()
     package var throttledFollowers = ThrottledReplicas()
     package var queue: QueueConfiguration
-    /// For how long a record with the id of an earlier one is not stored; 0 stores all.
+    /// The deduplication window, within which a record with a repeated ID is dropped. 0 disables deduplication.
     package var dedupMilliseconds: Int64 = 0
-    /// Nil unless the records are copied to the bucket.
+    /// Nil unless tiered storage is enabled.
     package var tiering: TieringConfiguration?
     /// Whether `durability` is `fsync` unless the operator has set it.
     package let syncsByDefault: Bool
 
-    /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the cluster, and
-    /// the configuration of the node.
+    /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the
+    /// cluster, and the configuration of the node.
     package init(
         topic: [String: String], brokerDynamic: [String: String], clusterDynamic: [String: String],
         node: NodeConfiguration, syncsByDefault: Bool = false
     ) {
         self.syncsByDefault = syncsByDefault
         queue = QueueConfiguration(topic)
-        dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(wholeNumber) ?? 0)
+        dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(parseInteger) ?? 0)
         let layers = TopicLayers(
-            topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node, syncsByDefault: syncsByDefault)
+            topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node,
+            syncsByDefault: syncsByDefault)
         let roll = TieringConfiguration.rollKey
-        tiering = TieringConfiguration(topic, layers, roll: brokerDynamic[roll] ?? clusterDynamic[roll] ?? node[roll])
-        func int(_ key: String) -> Int { layers[key].flatMap(wholeNumber) ?? 0 }
+        tiering = TieringConfiguration(
+            topic, layers: layers, roll: brokerDynamic[roll] ?? clusterDynamic[roll] ?? node[roll])
+        func int(_ key: String) -> Int { layers[key].flatMap(parseInteger) ?? 0 }
         func long(_ key: String) -> Int64 { Int64(int(key)) }
-        func replicas(_ key: String) -> ThrottledReplicas { layers[key].flatMap { ThrottledReplicas($0) } ?? ThrottledReplicas() }
+        func replicas(_ key: String) -> ThrottledReplicas {
+            layers[key].flatMap { ThrottledReplicas($0) } ?? ThrottledReplicas()
+        }
         compression = layers["compression.type"].flatMap(Compression.init(rawValue:)) ?? .producer
         gzipLevel = int("compression.gzip.level")
         lz4Level = int("compression.lz4.level")
         zstdLevel = int("compression.zstd.level")
         let policy = splitList(layers["cleanup.policy"] ?? "")
-        // Objects are never changed, also if the brokers' default comes to be `compact`.
+        // Remote segments are immutable, so tiered topics are not compacted even if the broker default becomes
+        // `compact`.
         isCompacted = policy.contains("compact") && tiering == nil
         hasDeletePolicy = policy.contains("delete")
-        messageBytesMax = int("max.message.bytes")
+        maxMessageBytes = int("max.message.bytes")
         usesLogAppendTime = layers["message.timestamp.type"] == "LogAppendTime"
-        timestampBeforeMax = long("message.timestamp.before.max.ms")
-        timestampAfterMax = long("message.timestamp.after.max.ms")
+        maxTimestampBefore = long("message.timestamp.before.max.ms")
+        maxTimestampAfter = long("message.timestamp.after.max.ms")
         minimumInSync = int("min.insync.replicas")
         allowsUncleanElection = layers["unclean.leader.election.enable"].map(isTrue) ?? false
-        segmentBytes = layers["internal.segment.bytes"].flatMap(wholeNumber) ?? int("segment.bytes")
+        segmentBytes = layers["internal.segment.bytes"].flatMap(parseInteger) ?? int("segment.bytes")
         segmentMilliseconds = long("segment.ms")
         segmentJitterMilliseconds = long("segment.jitter.ms")
         segmentIndexBytes = int("segment.index.bytes")
@@ -87,7 +92,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         retentionBytes = int("retention.bytes")
         fileDeleteDelayMilliseconds = long("file.delete.delay.ms")
         deleteRetentionMilliseconds = long("delete.retention.ms")
-        cleanableRatio = layers["min.cleanable.dirty.ratio"].flatMap(realNumber) ?? 0.5
+        cleanableRatio = layers["min.cleanable.dirty.ratio"].flatMap(parseDouble) ?? 0.5
         compactionLagMilliseconds = long("min.compaction.lag.ms")
         compactionLagMaxMilliseconds = long("max.compaction.lag.ms")
         flushRecords = layers["durability"] == "fsync" ? 1 : long("flush.messages")
@@ -97,7 +102,7 @@ package struct TopicConfiguration: Hashable, Sendable {
     }
 }
 
-/// Finds the value of a topic key in all layers.
+/// Resolves a topic setting through the topic, dynamic broker, dynamic cluster, static and default layers.
 package struct TopicLayers: Sendable {
     /// The layer of a value, with its number in DescribeConfigs.
     package enum Source: Int8, Sendable {
@@ -110,7 +115,7 @@ package struct TopicLayers: Sendable {
         case group = 8
     }
 
-    package struct Found: Sendable {
+    package struct LayerValue: Sendable {
         package var name: String
         package var value: String?
         package var source: Source
@@ -142,36 +147,36 @@ package struct TopicLayers: Sendable {
     package subscript(key: String) -> String? { all(key).first?.value }
 
     /// Returns the values of `key` in all layers, the effective one first, as DescribeConfigs lists them.
-    package func all(_ key: String) -> [Found] {
-        var found: [Found] = []
-        if let value = topic[key] { found.append(Found(name: key, value: value, source: .topic)) }
+    package func all(_ key: String) -> [LayerValue] {
+        var found: [LayerValue] = []
+        if let value = topic[key] { found.append(LayerValue(name: key, value: value, source: .topic)) }
         let synonyms = topicSynonyms[key] ?? []
         for (index, synonym) in synonyms.enumerated() {
             if let value = brokerDynamic[synonym] {
-                found.append(Found(name: synonym, value: value, source: .dynamicBroker))
+                found.append(LayerValue(name: synonym, value: value, source: .dynamicBroker))
             }
             if let value = clusterDynamic[synonym] {
-                found.append(Found(name: synonym, value: value, source: .dynamicCluster))
+                found.append(LayerValue(name: synonym, value: value, source: .dynamicCluster))
             }
             if let value = node.configured[synonym]?.value {
-                found.append(Found(name: synonym, value: scaled(value, synonym), source: .node))
+                found.append(LayerValue(name: synonym, value: scaled(value, key: synonym), source: .node))
             }
             if syncsByDefault, key == "durability" {
-                found.append(Found(name: synonym, value: "fsync", source: .defaultValue))
+                found.append(LayerValue(name: synonym, value: "fsync", source: .defaultValue))
             } else if index == synonyms.count - 1, let value = KeyTable.broker[synonym]?.defaultValue {
-                found.append(Found(name: synonym, value: scaled(value, synonym), source: .defaultValue))
+                found.append(LayerValue(name: synonym, value: scaled(value, key: synonym), source: .defaultValue))
             }
         }
         if synonyms.isEmpty, let value = KeyTable.topic[key]?.defaultValue {
-            found.append(Found(name: key, value: value, source: .defaultValue))
+            found.append(LayerValue(name: key, value: value, source: .defaultValue))
         }
         return found
     }
 
     /// Converts hours and minutes to milliseconds, for keys that replace one in milliseconds.
-    private func scaled(_ value: String, _ key: String) -> String {
+    private func scaled(_ value: String, key: String) -> String {
         let factor: Int64 = key.hasSuffix(".hours") ? 3_600_000 : key.hasSuffix(".minutes") ? 60_000 : 1
-        guard factor > 1, let number = wholeNumber(value).map(Int64.init) else { return value }
+        guard factor > 1, let number = parseInteger(value).map(Int64.init) else { return value }
         return number < 0 ? value : String(number * factor)
     }
 }

@@ -1,5 +1,5 @@
-// Keys of a topic as in Kafka 4.4. The columns are described in `KeyTable`. The broker's value of the synonym is the default. Responses
-// have the keys that begin with `martlet.` only if they have a value.
+// Topic settings, following Kafka 4.4. See `KeyTable` for the column format. Defaults come from the broker-level
+// synonyms. Responses include `martlet.` settings only when set.
 
 let topicKeys = """
     cleanup.policy | list | delete | delete,compact | c | works | What happens to old segments: delete, compact, or both; empty keeps all.
@@ -55,7 +55,7 @@ let topicKeys = """
     unclean.leader.election.enable | bool | false | | c | works | Whether an out-of-sync replica may become the leader if no other is alive.
     """
 
-/// The broker keys for the default of each topic key. The first key with a value counts.
+/// The broker settings that supply each topic setting's default, in order of precedence.
 package let topicSynonyms: [String: [String]] = [
     "cleanup.policy": ["log.cleanup.policy"],
     "compression.type": ["compression.type"],

@@ -4,10 +4,10 @@ package import Basics
 
 /// Rules for names of topics.
 package enum TopicName {
-    package static let lengthMax = 249
+    package static let maxLength = 249
     /// The name of the metadata log, which no topic can have.
     package static let metadata = "__cluster_metadata"
-    /// The topics in which delayed records wait have this name, and then the day on which they are due.
+    /// The prefix of delay log topics. It is followed by the date on which their records are due.
     package static let delayedPrefix = "__delayed-"
     package static let shareState = "__share_group_state"
     /// The internal topics that refer to the records of queues: their acknowledgements and their open transactions.
@@ -15,12 +15,12 @@ package enum TopicName {
     /// `martlet queue create --dead-letters` names its topics this way.
     package static let queueDeadLettersPrefix = "dlq.queue."
 
-    /// Why `name` is not valid, in Kafka's words; nil if it is.
+    /// Returns Kafka's error message if `name` is invalid, or nil.
     package static func validationError(for name: String) -> String? {
         if name.isEmpty { return "the empty string is not allowed" }
         if name == "." || name == ".." { return "'.' or '..' is not allowed" }
-        if name.utf8.count > lengthMax {
-            return "the length of '\(name)' is longer than the max allowed length \(lengthMax)"
+        if name.utf8.count > maxLength {
+            return "the length of '\(name)' is longer than the max allowed length \(maxLength)"
         }
         let isLegal = name.utf8.allSatisfy { byte in
             switch byte {
@@ -50,7 +50,7 @@ package enum TopicName {
             || day(ofDelayed: name) != nil
     }
 
-    /// The start of the day whose delayed records wait in the topic `name`; nil for other topics.
+    /// The start of the day covered by the delay log topic `name`, or nil for other topics.
     package static func day(ofDelayed name: String) -> Timestamp? {
         guard name.utf8.count == delayedPrefix.utf8.count + 10, name.hasPrefix(delayedPrefix) else { return nil }
         return TimeExpression.calendar(String(name.suffix(10)))

@@ -1,22 +1,22 @@
-// Detects common mistakes in values: quotes, comments after a value, units, variables, wrong case. An invalid value is an error
-// that contains the probable correct value.
+// Detects common mistakes in values: quotes, comments after a value, units, variables, wrong case. An invalid value is
+// an error that contains the probable correct value.
 
 import Basics
 
-/// Characters in a value that the broker does not interpret, although the author probably expects it.
+/// Syntax that the broker takes literally although the author probably expected it to be interpreted.
 struct TypingMistake {
     var cause: String
-    /// The value without them. Nil if it cannot be determined.
-    var meant: String?
+    /// The probable intended value, if it can be determined.
+    var intended: String?
 
     /// Returns nil if `text` has no such characters.
     init?(in text: String) {
         if let comment = TypingMistake.comment(in: text) {
             cause = "a # begins a comment only at the start of a line"
-            meant = TypingMistake.filled(text[..<comment])
+            intended = TypingMistake.nonEmpty(text[..<comment])
         } else if let inner = TypingMistake.unquoted(text) {
             cause = "quotes count as part of a value"
-            meant = TypingMistake.filled(inner)
+            intended = TypingMistake.nonEmpty(inner)
         } else if text.contains("${") || text.contains("$(") || text.contains("{{") {
             cause = "variables are not replaced"
         } else {
@@ -24,7 +24,7 @@ struct TypingMistake {
         }
     }
 
-    private static func filled(_ text: some StringProtocol) -> String? {
+    private static func nonEmpty(_ text: some StringProtocol) -> String? {
         let text = trimmed(text)
         return text.isEmpty ? nil : text
     }
@@ -39,7 +39,9 @@ struct TypingMistake {
 
     private static func unquoted(_ text: String) -> String? {
         let quotes = "\"'`“”„‘’«»"
-        guard text.count > 1, let first = text.first, let last = text.last, quotes.contains(first), quotes.contains(last) else {
+        guard text.count > 1, let first = text.first, let last = text.last, quotes.contains(first),
+            quotes.contains(last)
+        else {
             return nil
         }
         return String(text.dropFirst().dropLast())
@@ -48,21 +50,23 @@ struct TypingMistake {
     /// Returns `text` without such characters, and without a comma or semicolon at the end.
     static func corrected(_ text: String) -> String {
         var text = text
-        while let meant = TypingMistake(in: text)?.meant, meant != text { text = meant }
+        while let intended = TypingMistake(in: text)?.intended, intended != text { text = intended }
         while let last = text.last, last == ";" || last == "," { text = trimmed(text.dropLast()) }
         return text
     }
 
     /// Returns why `path` is probably a mistake, or nil.
-    static func error(forFolder path: String) -> String? {
+    static func error(forDirectory path: String) -> String? {
         if let mistake = TypingMistake(in: path) {
-            return mistake.cause + (mistake.meant.map { "; write \(corrected($0))" } ?? "")
+            return mistake.cause + (mistake.intended.map { "; write \(corrected($0))" } ?? "")
         }
         if path.hasPrefix("~") { return "~ is not replaced by the home directory; write the full path" }
         if path.contains("$") || path.filter({ $0 == "%" }).count > 1 {
             return "variables are not replaced; write the full path"
         }
-        if path.contains(where: { "\"“”<>|?*".contains($0) }) { return "it contains a character that is unusual in a path" }
+        if path.contains(where: { "\"“”<>|?*".contains($0) }) {
+            return "it contains a character that is unusual in a path"
+        }
         if path.contains("://") { return "it is a URL; write only the path" }
         if path.unicodeScalars.contains(where: { $0.properties.generalCategory == .control }) {
             return "it contains a control character; a backslash begins an escape, so separate directories with /"
@@ -71,7 +75,9 @@ struct TypingMistake {
         if bytes.count > 1, bytes[1] == UInt8(ascii: ":"), path.first?.isLetter == true {
             return "it is a Windows path; write a path of this system, such as /srv/martlet"
         }
-        if let equals = path.firstIndex(of: "="), KeyTable.broker.keys.contains(where: { path[..<equals].hasSuffix($0.name) }) {
+        if let equals = path.firstIndex(of: "="),
+            KeyTable.broker.keys.contains(where: { path[..<equals].hasSuffix($0.name) })
+        {
             return "a backslash at the end of a line joins the next one"
         }
         if [";", " /", ":/"].contains(where: path.contains) { return "separate log directories with commas" }
@@ -107,11 +113,11 @@ extension ConfigurationKey {
     }
 
     private func limits(_ greatest: Double?) -> String {
-        guard case .between(let low, let high) = range else { return greatest.map { " up to \(spelled($0))" } ?? "" }
+        guard case .between(let low, let high) = range else { return greatest.map { " up to \(formatted($0))" } ?? "" }
         switch (low, high ?? greatest) {
-        case (let low?, let high?): return " from \(spelled(low)) to \(spelled(high))"
-        case (let low?, nil): return " of at least \(spelled(low))"
-        case (nil, let high?): return " up to \(spelled(high))"
+        case (let low?, let high?): return " from \(formatted(low)) to \(formatted(high))"
+        case (let low?, nil): return " of at least \(formatted(low))"
+        case (nil, let high?): return " up to \(formatted(high))"
         case (nil, nil): return ""
         }
     }
@@ -124,7 +130,8 @@ extension ConfigurationKey {
         case .bool:
             let known = ["yes": "true", "on": "true", "1": "true", "no": "false", "off": "false", "0": "false"]
             if let value = known[word.lowercased()] { candidates.append(value) }
-        case .int, .long: candidates += WrittenNumber(word).flatMap { $0.whole(in: Unit(of: name)) }.map { [$0] } ?? []
+        case .int, .long:
+            candidates += HumanReadableNumber(word).flatMap { $0.integerText(in: Unit(of: name)) }.map { [$0] } ?? []
         case .double: candidates.append(word.replacing(",", with: "."))
         case .string, .list:
             // The choice may have another case, such as CREATETIME.

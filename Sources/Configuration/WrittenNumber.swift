@@ -1,6 +1,7 @@
-// Parses numbers with units or separators. Kafka accepts only plain numbers, so error messages contain the plain number.
+// Parses numbers with units or separators. Kafka accepts only plain numbers, so this is used to suggest the plain form
+// in error messages.
 
-/// The unit of a key, from the end of its name.
+/// A setting's unit, inferred from its name's suffix.
 struct Unit {
     var name: String
     /// Its size in milliseconds or bytes.
@@ -10,13 +11,18 @@ struct Unit {
     /// Returns nil for keys without a unit, such as counts.
     init?(of key: String) {
         let times = [
-            (".ms", "milliseconds", 1), (".millis", "milliseconds", 1), (".seconds", "seconds", 1000), (".secs", "seconds", 1000),
+            (".ms", "milliseconds", 1), (".millis", "milliseconds", 1), (".seconds", "seconds", 1000),
+            (".secs", "seconds", 1000),
             (".minutes", "minutes", 60_000), (".hours", "hours", 3_600_000),
         ]
         if let time = times.first(where: { key.hasSuffix($0.0) }) {
-            (name, size, isTime) = (time.1, time.2, true)
+            name = time.1
+            size = time.2
+            isTime = true
         } else if key.hasSuffix(".bytes") || key.hasSuffix(".bytes.per.second") || key.hasSuffix(".buffer.size") {
-            (name, size, isTime) = ("bytes", 1, false)
+            name = "bytes"
+            size = 1
+            isTime = false
         } else {
             return nil
         }
@@ -24,7 +30,7 @@ struct Unit {
 }
 
 /// A number with an optional unit, such as `1.5 GB`, `7d` or `1_000`.
-struct WrittenNumber {
+struct HumanReadableNumber {
     private var number: Double
     private var unit: String
 
@@ -47,11 +53,11 @@ struct WrittenNumber {
     }
 
     /// Returns the whole number in units of `target`, or nil if the number has a fraction or the unit does not match.
-    func whole(in target: Unit?) -> String? {
+    func integerText(in target: Unit?) -> String? {
         var value = number
         if !unit.isEmpty {
             guard let target else { return nil }
-            let units = target.isTime ? WrittenNumber.times : WrittenNumber.bytes
+            let units = target.isTime ? HumanReadableNumber.times : HumanReadableNumber.bytes
             guard let factor = units.first(where: { $0.names.contains(unit) })?.factor else { return nil }
             value = number * Double(factor) / Double(target.size)
         }
@@ -67,7 +73,8 @@ struct WrittenNumber {
     ]
 
     private static let bytes: [(names: [String], factor: Int)] = [
-        (["b", "byte", "bytes"], 1), (["k", "kb", "kib"], 1 << 10), (["m", "mb", "mib"], 1 << 20), (["g", "gb", "gib"], 1 << 30),
+        (["b", "byte", "bytes"], 1), (["k", "kb", "kib"], 1 << 10), (["m", "mb", "mib"], 1 << 20),
+        (["g", "gb", "gib"], 1 << 30),
         (["t", "tb", "tib"], 1 << 40),
     ]
 }

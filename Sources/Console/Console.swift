@@ -1,6 +1,5 @@
-// The console of a node: pages by HTTP for people who look after a cluster. `ConsoleGuard` says which requests may come in,
-// `Screens` has the pages. The threads and connections behind them are made for the first request, so that a node without
-// visitors has none.
+// The web console for cluster operators. `ConsoleGuard` filters requests and `PageRouter` routes them to pages. Worker
+// threads and client connections are created on the first request, so an unused console has none.
 
 import Basics
 import Bytes
@@ -11,84 +10,90 @@ import Synchronization
 
 /// Any thread may call.
 package final class Console: Sendable {
-    package typealias FindEntry = @Sendable () throws(ConsoleClosed) -> ConsoleEntry
+    package typealias FindEndpoint = @Sendable () throws(ConsoleUnavailable) -> ConsoleEndpoint
 
-    package typealias Measure = @Sendable (Activity) -> Void
+    package typealias Measure = @Sendable (ActivityHistory) -> Void
 
-    /// The logins and threads that requests need.
+    /// The lazily created session stores and worker threads.
     private struct Service: Sendable {
-        let people: People
+        let sessionStore: SessionStore
         /// The sessions of the management port. Neither port accepts the sessions of the other.
-        let managementUsers: People
+        let managementSessionStore: SessionStore
         let workers: ThreadPool
     }
 
     private static let prefix = "/console/"
-    /// Pages that are made at the same time. More requests wait.
+    /// The number of pages rendered concurrently. Further requests are queued.
     private static let workerCount = 4
 
-    /// What the node does, for charts. Whoever measures it anyway may add points.
-    package let activity = Activity()
-    private let findEntry: FindEntry
+    /// Chart history. Any component that already samples the node may add points.
+    package let activity = ActivityHistory()
+    private let findEndpoint: FindEndpoint
     private let measure: Measure
     private let managementAccount: ManagementAccount.Make
     private let service = Mutex<Service?>(nil)
 
-    /// `measure` adds the present state of the node to its argument, on any thread.
-    package init(findEntry: @escaping FindEntry, measure: @escaping Measure, managementAccount: @escaping ManagementAccount.Make) {
+    /// `measure` adds a sample of the node's current state to its argument, on any thread.
+    package init(
+        findEndpoint: @escaping FindEndpoint, measure: @escaping Measure,
+        managementAccount: @escaping ManagementAccount.Make
+    ) {
         self.managementAccount = managementAccount
-        self.findEntry = findEntry
+        self.findEndpoint = findEndpoint
         self.measure = measure
     }
 
     /// Whether the path of a request belongs to the console.
     package static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) || path == "/console" || path == "/" }
 
-    /// Handles a request inside the server's thread. The Host header was checked. `closed` says why its listener has no console.
-    package func handle(_ exchange: HttpExchange, isManagementPort: Bool, closed: ConsoleClosed?) {
+    /// Handles a request on the HTTP server's thread. The caller has validated the Host header. `closed` is set if the
+    /// console is unavailable on this listener.
+    package func handle(_ exchange: HttpExchange, isManagementPort: Bool, closed: ConsoleUnavailable?) {
         let request = exchange.request
         guard request.path.hasPrefix(Console.prefix) else {
             return exchange.respond(ConsoleResponse.redirect("console/"))
         }
         let screen = String(request.path.dropFirst(Console.prefix.count))
-        // The pages have no folders, and their links are relative: who types `groups/NAME` gets the list of groups.
+        // Page URLs are flat and links are relative, so redirect nested paths: `groups/NAME` goes to the group list.
         let parts = screen.split(separator: "/", omittingEmptySubsequences: false)
         if parts.count > 1 {
-            let name = Screens.exists(String(parts[0])) ? String(parts[0]) : ""
+            let name = PageRouter.exists(String(parts[0])) ? String(parts[0]) : ""
             return exchange.respond(ConsoleResponse.redirect(String(repeating: "../", count: parts.count - 1) + name))
         }
-        if let asset = Assets.response(screen, request) { return exchange.respond(asset) }
-        if let rejection = ConsoleGuard.rejection(of: request) { return exchange.respond(ConsoleResponse.plain(rejection)) }
+        if let asset = Assets.response(screen, request: request) { return exchange.respond(asset) }
+        if let rejection = ConsoleGuard.rejection(of: request) {
+            return exchange.respond(ConsoleResponse.plain(rejection))
+        }
         let service: Service
-        do throws(ConsoleClosed) {
+        do throws(ConsoleUnavailable) {
             if let closed { throw closed }
             service = try start()
         } catch {
             return exchange.respond(ConsoleResponse.closed(error))
         }
-        let waiting = Confined(exchange, to: exchange.server)
+        let confinedExchange = Confined(exchange, to: exchange.server)
         service.workers.run {
             Thread.lowerPriority()
-            let people = isManagementPort ? service.managementUsers : service.people
-            let (response, delay) = ConsoleSession(people: people, activity: self.activity).respond(
+            let sessionStore = isManagementPort ? service.managementSessionStore : service.sessionStore
+            let (response, delay) = ConsoleRequestHandler(sessionStore: sessionStore, activity: self.activity).respond(
                 to: request, screen: screen)
-            waiting.confinement.post {
-                guard delay > .zero else { return waiting.value.respond(response) }
-                waiting.value.respond(after: delay) { response }
+            confinedExchange.confinement.post {
+                guard delay > .zero else { return confinedExchange.value.respond(response) }
+                confinedExchange.value.respond(after: delay) { response }
             }
         }
     }
 
-    private func start() throws(ConsoleClosed) -> Service {
+    private func start() throws(ConsoleUnavailable) -> Service {
         if let known = service.withLock(\.self) { return known }
-        let entry = try findEntry()
+        let endpoint = try findEndpoint()
         var settings = RealEnvironment.Settings(loopCount: 1, poolThreads: 1)
-        settings.idleBytesMax = 4 << 20
+        settings.maxIdleBytes = 4 << 20
         let real: RealEnvironment
         do throws(NetworkError) {
             real = try RealEnvironment.make(settings)
         } catch {
-            throw ConsoleClosed("The node has no resources for the console: \(error)")
+            throw ConsoleUnavailable("The node has no resources for the console: \(error)")
         }
         real.start()
         let loop = real.environment.loops[0]
@@ -101,15 +106,16 @@ package final class Console: Sendable {
         let workers = ThreadPool()
         workers.start(count: Console.workerCount, stackSize: 1 << 20)
         let made = Service(
-            people: People(entry, real.environment),
-            managementUsers: People(entry, real.environment, managementAccount: managementAccount), workers: workers)
+            sessionStore: SessionStore(endpoint, environment: real.environment),
+            managementSessionStore: SessionStore(
+                endpoint, environment: real.environment, managementAccount: managementAccount), workers: workers)
         service.withLock { $0 = made }
         return made
     }
 
-    /// Adds a point every minute, from the first visit on.
+    /// Adds a chart point every minute after the first request.
     private func keepMeasuring(on loop: any EventLoop) {
         measure(activity)
-        _ = loop.schedule(at: loop.now + Activity.interval) { self.keepMeasuring(on: loop) }
+        _ = loop.schedule(at: loop.now + ActivityHistory.interval) { self.keepMeasuring(on: loop) }
     }
 }

@@ -1,5 +1,5 @@
-// What the active controller has measured for the balance: the loads that brokers report, and since when brokers are down. It is in memory
-// only. A new controller waits for the next reports, and counts the time from its election.
+// The balancer's input: broker load reports and how long each broker has been down. This state is in memory only, so a
+// new controller waits for fresh reports and measures downtime from its election.
 
 import Balance
 package import Basics
@@ -9,11 +9,11 @@ package import WireProtocol
 package struct BalanceLoads: Sendable {
     package typealias Load = BrokerHeartbeatRequest.BrokerLoad
 
-    /// A report has no more replicas, so that its heartbeat stays below 1 MiB. The others count as empty.
-    package static let replicasMax = 20_000
+    /// Caps the replicas per report to keep a heartbeat below 1 MiB. Omitted replicas are treated as empty.
+    package static let maxReplicas = 20_000
     /// Larger figures are cut to these, so that no sum overflows.
-    private static let replicaBytesMax: Int64 = 1 << 43
-    private static let capacityMax: Int64 = 1 << 51
+    private static let maxReplicaBytes: Int64 = 1 << 43
+    private static let maxCapacity: Int64 = 1 << 51
 
     struct Report: Sendable {
         var brokerEpoch: Int64
@@ -25,7 +25,7 @@ package struct BalanceLoads: Sendable {
     }
 
     private(set) var reports: [NodeId: Report] = [:]
-    /// Bytes a second, averaged over some reports. It stays when another broker leads.
+    /// A moving average in bytes per second, kept across leader changes.
     private(set) var traffic: [TopicIdPartition: Int] = [:]
     private(set) var downSince: [NodeId: Instant] = [:]
 
@@ -36,14 +36,15 @@ package struct BalanceLoads: Sendable {
         guard let epoch = image.brokers[broker]?.epoch else { return false }
         func bounded(_ value: Int64, _ limit: Int64) -> Int { Int(min(max(0, value), limit)) }
         var report = Report(
-            brokerEpoch: epoch, time: now, capacity: bounded(load.capacityBytes, BalanceLoads.capacityMax),
-            usable: bounded(load.usableBytes, BalanceLoads.capacityMax), drain: BalanceBroker.Drain(setting: load.drain))
-        for replica in load.replicas.prefix(BalanceLoads.replicasMax) {
+            brokerEpoch: epoch, time: now, capacity: bounded(load.capacityBytes, BalanceLoads.maxCapacity),
+            usable: bounded(load.usableBytes, BalanceLoads.maxCapacity), drain: BalanceBroker.Drain(setting: load.drain)
+        )
+        for replica in load.replicas.prefix(BalanceLoads.maxReplicas) {
             guard image.topics[replica.topicId]?.partitions[replica.partition] != nil else { continue }
-            let id = TopicIdPartition(replica.topicId, replica.partition)
-            report.sizes[id] = bounded(replica.size, BalanceLoads.replicaBytesMax)
+            let id = TopicIdPartition(replica.topicId, partition: replica.partition)
+            report.sizes[id] = bounded(replica.size, BalanceLoads.maxReplicaBytes)
             guard replica.traffic >= 0 else { continue }
-            let rate = bounded(replica.traffic, BalanceLoads.replicaBytesMax)
+            let rate = bounded(replica.traffic, BalanceLoads.maxReplicaBytes)
             traffic[id] = traffic[id].map { (3 * $0 + rate) / 4 } ?? rate
         }
         return reports.updateValue(report, forKey: broker)?.brokerEpoch != epoch

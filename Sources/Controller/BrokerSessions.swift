@@ -1,16 +1,17 @@
-// The sessions of brokers at the active controller (KIP-631). The controller fences a broker that has sent no heartbeat for the
-// session timeout. A new active controller gives each broker a whole session timeout.
+// Broker heartbeat sessions on the active controller (KIP-631). A broker is fenced after a session timeout without a
+// heartbeat. A new controller grants every broker a full timeout.
 //
-// A broker counts as alive only after a heartbeat to this controller. So a broker that restarts after a change of the controller
-// need not wait for the session of its former incarnation.
+// A broker counts as alive only after a heartbeat to this controller. So a broker that restarts after a change of the
+// controller need not wait for the session of its former incarnation.
 //
-// A broker whose connection has ended may have ended itself. Then its machine refuses connections, and the controller need not wait for the
-// timeout. A broker that is only cut off, or slow, keeps its session: its machine accepts the connection, or is silent. While that is not
-// known, no other process gets the id: a living broker connects again within its heartbeat interval.
+// When a broker disconnects, the controller probes its port. A refused connection means the process has exited, so
+// there is no need to wait for the timeout. A partitioned or slow broker keeps its session, because the probe succeeds
+// or gets no response. Meanwhile no other process can take the ID: a live broker reconnects within its heartbeat
+// interval.
 //
-// A broker in controlled shutdown may stop when all other brokers know the new leaders: each heartbeat has the metadata offset
-// that its broker has applied. The controller waits at most a session timeout for them, since a broker may be alive and not apply
-// metadata, for example because its disk is full.
+// A broker in controlled shutdown may stop when all other brokers know the new leaders: each heartbeat has the metadata
+// offset that its broker has applied. The controller waits at most a session timeout for them, since a broker may be
+// alive and not apply metadata, for example because its disk is full.
 
 package import Basics
 
@@ -19,14 +20,14 @@ package struct BrokerSessions: Sendable {
         /// When the session ends without another heartbeat.
         var deadline: Instant
         /// The time of the last heartbeat; nil without one.
-        var heardAt: Instant?
+        var lastHeartbeatAt: Instant?
         var isStopping = false
         /// The offset of the last metadata record that the broker has applied.
         var appliedOffset = Offset.none
-        /// The number of replicas that the broker has files for; nil if it has not said.
+        /// The replica capacity under the broker's open-file limit; nil if not reported.
         var replicaLimit: Int?
-        /// When the controller tries to connect to the broker, which has no connection to it: `distantFuture` during an attempt, nil while
-        /// the broker has a connection.
+        /// When the controller tries to connect to the broker, which has no connection to it: `distantFuture` during an
+        /// attempt, nil while the broker has a connection.
         var probeAt: Instant?
         /// Set when this controller has moved the leaders away from the broker.
         var controlledShutdown: ControlledShutdown?
@@ -40,8 +41,8 @@ package struct BrokerSessions: Sendable {
 
     /// Time between two attempts to connect to a broker.
     private static let probeInterval: Duration = .milliseconds(500)
-    /// The most attempts that begin in one turn of the loop.
-    private static let probesMax = 20
+    /// The maximum number of probes started per event-loop iteration.
+    private static let maxProbes = 20
 
     private let timeout: Duration
     /// The broker in the controller's own process. It has no session: it is alive as long as the controller is.
@@ -55,8 +56,8 @@ package struct BrokerSessions: Sendable {
         self.local = local
     }
 
-    /// Starts a session for each broker that is registered and not fenced. `offset` is the end of the metadata at which this
-    /// controller became active.
+    /// Starts a session for each broker that is registered and not fenced. `offset` is the end of the metadata at which
+    /// this controller became active.
     package mutating func begin(_ brokers: [NodeId], at offset: Offset, now: Instant) {
         sessions = [:]
         former = ControlledShutdown(end: offset, madeAt: now)
@@ -64,13 +65,14 @@ package struct BrokerSessions: Sendable {
         for broker in brokers { sessions[broker] = Session(deadline: now + timeout, probeAt: now) }
     }
 
-    /// Records a heartbeat. `appliedOffset` is the offset of the last metadata record that the broker has applied, and `replicaLimit`
-    /// the number of replicas that it has files for.
+    /// Records a heartbeat. `appliedOffset` is the offset of the last metadata record that the broker has applied, and
+    /// `replicaLimit` the number of replicas that it has files for.
     package mutating func recordHeartbeat(
         _ broker: NodeId, isStopping: Bool, appliedOffset: Offset, replicaLimit: Int? = nil, now: Instant
     ) {
         sessions[broker] = Session(
-            deadline: now + timeout, heardAt: now, isStopping: isStopping, appliedOffset: appliedOffset, replicaLimit: replicaLimit,
+            deadline: now + timeout, lastHeartbeatAt: now, isStopping: isStopping, appliedOffset: appliedOffset,
+            replicaLimit: replicaLimit,
             controlledShutdown: sessions[broker]?.controlledShutdown)
     }
 
@@ -79,14 +81,17 @@ package struct BrokerSessions: Sendable {
         sessions[broker]?.controlledShutdown = ControlledShutdown(end: offset, madeAt: now)
     }
 
-    /// Whether `others` know the new leaders of the partitions that `broker` led, or have had a session timeout to learn them.
-    /// `locallyApplied` is the offset that the controller's own broker has applied, which sends no heartbeats.
+    /// Whether `others` know the new leaders of the partitions that `broker` led, or have had a session timeout to
+    /// learn them. `locallyApplied` is the offset that the controller's own broker has applied, which sends no
+    /// heartbeats.
     package func haveAppliedShutdown(
-        of broker: NodeId, _ others: [NodeId], locallyApplied: Offset = Offset(.max), now: Instant
+        of broker: NodeId, others: [NodeId], locallyApplied: Offset = Offset(.max), now: Instant
     ) -> Bool {
         let shutdown = sessions[broker]?.controlledShutdown ?? former
         return shutdown.madeAt + timeout <= now
-            || others.allSatisfy { ($0 == local ? locallyApplied : sessions[$0]?.appliedOffset ?? .none) >= shutdown.end }
+            || others.allSatisfy {
+                ($0 == local ? locallyApplied : sessions[$0]?.appliedOffset ?? .none) >= shutdown.end
+            }
     }
 
     /// The controller could not fence the broker: gives it another session timeout.
@@ -96,25 +101,26 @@ package struct BrokerSessions: Sendable {
 
     package mutating func forget(_ broker: NodeId) { sessions[broker] = nil }
 
-    // MARK: Ended processes
+    // MARK: Detecting exited brokers
 
     /// A connection that brought heartbeats of the broker has ended.
     package mutating func connectionEnded(_ broker: NodeId, now: Instant) {
         if sessions[broker]?.probeAt == nil { sessions[broker]?.probeAt = now }
     }
 
-    /// The brokers to which the controller must try to connect now, sorted by id. Others may follow in the next turn of the loop.
+    /// The brokers to which the controller must try to connect now, sorted by id. Others may follow in the next turn of
+    /// the loop.
     package mutating func takeProbes(at now: Instant) -> [NodeId] {
         let due = sessions.filter { $0.key != local && $0.value.probeAt ?? .distantFuture <= now }.keys.sorted()
-            .prefix(BrokerSessions.probesMax)
+            .prefix(BrokerSessions.maxProbes)
         for broker in due { sessions[broker]?.probeAt = .distantFuture }
         return Array(due)
     }
 
-    /// An attempt to connect to the broker is over. `isRefused`: its machine is there, and nobody listens. Returns whether its process has
-    /// ended.
+    /// Completes a probe and returns whether the broker's process has exited. `isRefused` means the host refused the
+    /// connection.
     package mutating func endProbe(_ broker: NodeId, isRefused: Bool, now: Instant) -> Bool {
-        // A heartbeat that came meanwhile counts more.
+        // A heartbeat received during the probe takes precedence.
         guard sessions[broker]?.probeAt != nil else { return false }
         sessions[broker]?.probeAt = now + BrokerSessions.probeInterval
         return isRefused
@@ -122,10 +128,13 @@ package struct BrokerSessions: Sendable {
 
     /// Whether another incarnation of `broker` may be alive.
     package func isAlive(_ broker: NodeId, now: Instant) -> Bool {
-        guard let session = sessions[broker], let heardAt = session.heardAt, !session.isStopping else { return false }
-        // A living broker without a connection opens one for its next heartbeat, which is due within a third of the timeout.
+        guard let session = sessions[broker], let lastHeartbeatAt = session.lastHeartbeatAt, !session.isStopping else {
+            return false
+        }
+        // A living broker without a connection opens one for its next heartbeat, which is due within a third of the
+        // timeout.
         let isConnected = session.probeAt == nil
-        return now < (isConnected ? session.deadline : heardAt + timeout / 3)
+        return now < (isConnected ? session.deadline : lastHeartbeatAt + timeout / 3)
     }
 
     /// Brokers whose session has ended, sorted by id.
@@ -133,8 +142,8 @@ package struct BrokerSessions: Sendable {
         sessions.filter { $0.key != local && $0.value.deadline <= now }.keys.sorted()
     }
 
-    /// The numbers of replicas that brokers have files for, as their heartbeats say. Brokers that have not said it are missing: those
-    /// that have sent no heartbeat to this controller yet, and those of Apache Kafka.
+    /// The replica capacities reported in heartbeats. Omits Apache Kafka brokers and brokers that have not yet sent
+    /// this controller a heartbeat.
     package var replicaLimits: [NodeId: Int] { sessions.compactMapValues(\.replicaLimit) }
 
     /// When the next session ends.

@@ -1,4 +1,4 @@
-// Access rules: each is a record of the metadata with an id of its own.
+// Controller logic for CreateAcls and DeleteAcls. Each ACL is a metadata record with its own ID.
 
 import Access
 import Basics
@@ -7,7 +7,7 @@ package import WireProtocol
 
 extension Controller {
     /// Rules that one request may delete.
-    private static let deletedRulesMax = 10_000
+    private static let maxDeletedRules = 10_000
 
     /// Decides a CreateAcls request. A rule that exists already is no error, and is not made again.
     package mutating func createAccessRules(_ request: CreateAclsRequest) -> Decision<CreateAclsResponse> {
@@ -18,7 +18,7 @@ extension Controller {
             do throws(ApiError) {
                 let rule = try accessRule(creation)
                 if !image.accessRules.contains(rule), created.insert(rule).inserted {
-                    decision.records.append(VersionedRecord(.accessControlEntry(rule.record(newId())), 0))
+                    decision.records.append(VersionedRecord(.accessControlEntry(rule.record(newId())), version: 0))
                 }
             } catch {
                 result.errorCode = error.code
@@ -35,7 +35,7 @@ extension Controller {
     }
 
     private func accessRule(_ creation: CreateAclsRequest.AclCreation) throws(ApiError) -> AccessRule {
-        func invalid(_ text: String) -> ApiError { ApiError(.invalidRequest, text) }
+        func invalid(_ text: String) -> ApiError { ApiError(.invalidRequest, message: text) }
         guard let type = ResourceType(rawValue: creation.resourceType) else {
             throw invalid("Invalid resourceType \(creation.resourceType): a rule is about one type of resources.")
         }
@@ -53,26 +53,33 @@ extension Controller {
             throw invalid("The only valid name for the CLUSTER resource is \(Resource.cluster.name)")
         }
         guard let principal = Principal(creation.principal) else {
-            throw invalid("Could not parse principal from `\(creation.principal)`: expected TYPE:NAME, for instance User:alice.")
+            throw invalid(
+                "Could not parse principal from `\(creation.principal)`: expected TYPE:NAME, for instance User:alice.")
         }
         try checkHost(creation.host)
-        return AccessRule(permission, principal, operation, type, creation.resourceName, pattern, host: creation.host)
+        return AccessRule(
+            permission, principal: principal, operation: operation, type: type, name: creation.resourceName,
+            pattern: pattern, host: creation.host)
     }
 
     /// The level of `metadata.version` from which on rules can name networks (KIP-1276).
     private static let levelOfNetworks: Int16 = 32
 
     private func checkHost(_ host: String) throws(ApiError) {
-        guard !host.isEmpty else { throw ApiError(.invalidRequest, "Host pattern cannot be null or empty") }
+        guard !host.isEmpty else { throw ApiError(.invalidRequest, message: "Host pattern cannot be null or empty") }
         guard host.contains("/") else { return }
         guard image.level(of: "metadata.version") >= Controller.levelOfNetworks else {
             throw ApiError(
                 .unsupportedVersion,
-                "Rules for networks need metadata.version \(Controller.levelOfNetworks) or later; expected a single address, or *.")
+                message:
+                    "Rules for networks need metadata.version \(Controller.levelOfNetworks) or later; expected a single address, or *."
+            )
         }
         guard HostPattern.network(host) != nil else {
             throw ApiError(
-                .invalidRequest, "Invalid CIDR notation '\(host)': expected ADDRESS/BITS, for instance 10.0.0.0/8 or 2001:db8::/32."
+                .invalidRequest,
+                message:
+                    "Invalid CIDR notation '\(host)': expected ADDRESS/BITS, for instance 10.0.0.0/8 or 2001:db8::/32."
             )
         }
     }
@@ -99,15 +106,16 @@ extension Controller {
                     $0.matchingAcls = matching.map { DeleteAclsResponse.DeleteAclsMatchingAcl($0.rule) }
                 })
         }
-        guard deleted.count <= Controller.deletedRulesMax else {
+        guard deleted.count <= Controller.maxDeletedRules else {
             let result = Result {
                 $0.errorCode = .invalidRequest
-                $0.errorMessage = "Cannot remove more than \(Controller.deletedRulesMax) acls in a single delete operation."
+                $0.errorMessage =
+                    "Cannot remove more than \(Controller.maxDeletedRules) acls in a single delete operation."
             }
             return Decision(reply: DeleteAclsResponse { $0.filterResults = request.filters.map { _ in result } })
         }
         let records = deleted.sorted().map { id in
-            VersionedRecord(.removeAccessControlEntry(RemoveAccessControlEntryRecord { $0.id = id }), 0)
+            VersionedRecord(.removeAccessControlEntry(RemoveAccessControlEntryRecord { $0.id = id }), version: 0)
         }
         return Decision(records: records, reply: DeleteAclsResponse { $0.filterResults = results })
     }

@@ -1,7 +1,7 @@
 // Decisions about brokers: heartbeats, fencing and unregistration (KIP-631).
 //
-// A new broker is fenced. The controller unfences it when it has applied its own registration, and fences it again when it asks
-// for that, stops, or sends no heartbeats. So a broker leads only while it is alive and knows the cluster.
+// A new broker is fenced. The controller unfences it when it has applied its own registration, and fences it again when
+// it asks for that, stops, or sends no heartbeats. So a broker leads only while it is alive and knows the cluster.
 
 package import Basics
 package import ClusterImage
@@ -13,9 +13,11 @@ extension Controller {
         image.brokers.values.filter { !$0.isFenced && !$0.isShuttingDown && $0.id != broker }.map(\.id).sorted()
     }
 
-    /// Decides a BrokerHeartbeat. `mayShutDown` says whether all other brokers know the new leaders of the partitions that this broker
-    /// led.
-    package func processHeartbeat(_ request: BrokerHeartbeatRequest, mayShutDown: Bool) -> Decision<BrokerHeartbeatResponse> {
+    /// Decides a BrokerHeartbeat. `mayShutDown` says whether all other brokers know the new leaders of the partitions
+    /// that this broker led.
+    package func processHeartbeat(_ request: BrokerHeartbeatRequest, mayShutDown: Bool) -> Decision<
+        BrokerHeartbeatResponse
+    > {
         let id = NodeId(request.brokerId)
         guard let broker = image.brokers[id], broker.epoch == request.brokerEpoch else {
             return Decision(reply: BrokerHeartbeatResponse { $0.errorCode = .staleBrokerEpoch })
@@ -51,7 +53,8 @@ extension Controller {
         return partitionsFenced(from: broker) + [registered.change(version: 0) { $0.fenced = 1 }]
     }
 
-    /// Moves the leaders away from a broker that shuts down. Returns no records if it leads nothing that others can lead.
+    /// Moves the leaders away from a broker that shuts down. Returns no records if it leads nothing that others can
+    /// lead.
     private func moveLeaders(from broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
         let moved = partitionsMovedFrom(broker)
@@ -73,7 +76,7 @@ extension Controller {
             $0.brokerEpoch = registered.epoch
         }
         return Decision(
-            records: partitionsUnregistered(from: broker) + [VersionedRecord(.unregisterBroker(record), 0)],
+            records: partitionsUnregistered(from: broker) + [VersionedRecord(.unregisterBroker(record), version: 0)],
             reply: UnregisterBrokerResponse())
     }
 }

@@ -1,5 +1,5 @@
-// Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a value comes
-// from.
+// Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a
+// value comes from.
 
 import Balance
 import Basics
@@ -61,7 +61,7 @@ package struct ResourceResult: Sendable {
 
 extension Controller {
     static func configRecord(
-        _ kind: ConfigurationResource.Kind, _ name: String, _ key: String, _ value: String?
+        _ kind: ConfigurationResource.Kind, name: String, key: String, value: String?
     ) -> VersionedRecord {
         let record = ConfigRecord {
             $0.resourceType = kind.rawValue
@@ -69,7 +69,7 @@ extension Controller {
             $0.name = key
             $0.value = value
         }
-        return VersionedRecord(.config(record), 0)
+        return VersionedRecord(.config(record), version: 0)
     }
 
     /// Decides the changes of several resources. Each resource succeeds or fails alone.
@@ -84,7 +84,7 @@ extension Controller {
             var result = ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil)
             do throws(ApiError) {
                 if Controller.identity(resource).map({ counts[$0, default: 0] > 1 }) ?? false {
-                    throw ApiError(.invalidRequest, "Each resource must appear at most once.")
+                    throw ApiError(.invalidRequest, message: "Each resource must appear at most once.")
                 }
                 let records = try change(resource)
                 if !validateOnly {
@@ -97,27 +97,31 @@ extension Controller {
             }
             decision.reply.append(result)
         }
-        // Those that follow from the changes do not count, since the client cannot divide them.
+        // The derived ELR records are exempt from the size limit, because the client cannot split them.
         if let error = decision.sizeError() {
             return Decision(
-                reply: resources.map { ResourceResult(type: $0.type, name: $0.name, code: error.code, message: error.message) })
+                reply: resources.map {
+                    ResourceResult(type: $0.type, name: $0.name, code: error.code, message: error.message)
+                })
         }
         decision.records += clearing
         return decision
     }
 
-    /// The eligible leader replicas depend on `min.insync.replicas`, so a change of it clears them (KIP-966). A partition with an
-    /// empty ISR keeps them: it commits nothing meanwhile, and without them it could never elect a leader. Kafka clears them
-    /// there, too.
+    /// The eligible leader replicas depend on `min.insync.replicas`, so a change of it clears them (KIP-966). A
+    /// partition with an empty ISR keeps them: it commits nothing meanwhile, and without them it could never elect a
+    /// leader. Kafka clears them there, too.
     private func clearingEligible(_ records: [VersionedRecord]) -> [VersionedRecord] {
         guard hasEligibleLeaders else { return [] }
         return records.flatMap { entry -> [VersionedRecord] in
             guard case .config(let config) = entry.record, config.name == Controller.minimumInSync else { return [] }
             let isTopic = config.resourceType == ConfigurationResource.Kind.topic.rawValue
-            let affected = image.topics.values.filter { !isTopic || $0.name == config.resourceName }.sorted { $0.id < $1.id }
+            let affected = image.topics.values.filter { !isTopic || $0.name == config.resourceName }.sorted {
+                $0.id < $1.id
+            }
             guard affected.contains(where: { $0.partitions.values.contains { $0.inSync.isEmpty } }) else {
                 let record = ClearElrRecord { $0.topicName = isTopic ? config.resourceName : "" }
-                return [VersionedRecord(.clearElr(record), 0)]
+                return [VersionedRecord(.clearElr(record), version: 0)]
             }
             return affected.flatMap(clearingEligible)
         }
@@ -133,123 +137,136 @@ extension Controller {
                 $0.eligibleLeaderReplicas = []
                 $0.lastKnownElr = []
             }
-            return VersionedRecord(.partitionChange(change), image.recordVersions.partition)
+            return VersionedRecord(.partitionChange(change), version: image.recordVersions.partition)
         }
     }
 
     static let minimumInSync = "min.insync.replicas"
 
     /// All leaders and the controller must use the same `min.insync.replicas` (KIP-966).
-    private func checkMinimum(_ kind: ConfigurationResource.Kind, _ name: String, _ value: String?) throws(ApiError) {
+    private func checkMinimum(_ kind: ConfigurationResource.Kind, name: String, value: String?) throws(ApiError) {
         guard kind == .broker, hasEligibleLeaders else { return }
         if !name.isEmpty {
-            throw ApiError(.invalidConfig, "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+            throw ApiError(
+                .invalidConfig, message: "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
         }
         if value == nil {
-            throw ApiError(.invalidConfig, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+            throw ApiError(
+                .invalidConfig, message: "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
         }
     }
 
     private static func identity(_ resource: ResourceChange) -> ConfigurationResource? {
-        ConfigurationResource.Kind(rawValue: resource.type).map { ConfigurationResource($0, resource.name) }
+        ConfigurationResource.Kind(rawValue: resource.type).map { ConfigurationResource($0, name: resource.name) }
     }
 
     private func change(_ resource: ResourceChange) throws(ApiError) -> [VersionedRecord] {
         let kind = try checkResource(resource)
         guard Set(resource.changes.map(\.key)).count == resource.changes.count else {
-            throw ApiError(.invalidRequest, "Error due to duplicate config keys")
+            throw ApiError(.invalidRequest, message: "Error due to duplicate config keys")
         }
-        let before = image.configuration(kind, resource.name)
-        var after = resource.replacesAll ? before.filter { TieringConfiguration.isState($0.key) } : before
+        let before = image.configuration(kind, name: resource.name)
+        var after = resource.replacesAll ? before.filter { TieringConfiguration.isInternalState($0.key) } : before
         for change in resource.changes {
-            after[change.key] = try value(of: change, kind, before: before)
+            after[change.key] = try value(of: change, kind: kind, before: before)
         }
         let minimum = Controller.minimumInSync
-        if before[minimum] != after[minimum] { try checkMinimum(kind, resource.name, after[minimum]) }
+        if before[minimum] != after[minimum] { try checkMinimum(kind, name: resource.name, value: after[minimum]) }
         for (key, value) in after.sorted(by: { $0.key < $1.key }) where before[key] != value {
-            try checkValue(kind, resource.name, key, value)
+            try checkValue(kind, name: resource.name, key: key, value: value)
         }
         if kind == .group,
             let problem = node.problem(withTimesOf: after)
-                ?? node.problem(withDeadLettersOf: after, image.configuration(.broker, ""))
+                ?? node.problem(withDeadLettersOf: after, cluster: image.configuration(.broker, name: ""))
         {
-            throw ApiError(.invalidConfig, "\(problem)")
+            throw ApiError(.invalidConfig, message: "\(problem)")
         }
         var records: [VersionedRecord] = []
         if kind == .topic {
             try checkTopic(after)
             guard let replicas = image.topic(named: resource.name)?.partitions.values.map(\.replicas) else {
-                throw ApiError(.unknownTopicOrPartition, "The topic '\(resource.name)' does not exist.")
+                throw ApiError(.unknownTopicOrPartition, message: "The topic '\(resource.name)' does not exist.")
             }
-            let (former, queue) = (QueueConfiguration(before), QueueConfiguration(after))
+            let former = QueueConfiguration(before)
+            let queue = QueueConfiguration(after)
             after = withQueueDefaults(after, replicas: replicas, isNew: !former.isQueue)
-            if queue != former || queue.isQueue { try checkQueue(resource.name, after, replicas: replicas) }
+            if queue != former || queue.isQueue {
+                try checkQueue(resource.name, configuration: after, replicas: replicas)
+            }
             if queue.isQueue, !former.isQueue { records = groupRecords(ofQueue: resource.name) }
-            records += try changeTiering(resource.name, &after, before: before)
+            records += try changeTiering(resource.name, after: &after, before: before)
         }
         for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
-            records.append(Controller.configRecord(kind, resource.name, key, after[key]))
+            records.append(Controller.configRecord(kind, name: resource.name, key: key, value: after[key]))
         }
         return records
     }
 
     private func checkResource(_ resource: ResourceChange) throws(ApiError) -> ConfigurationResource.Kind {
         guard let kind = ConfigurationResource.Kind(rawValue: resource.type), kind != .brokerLogger else {
-            throw ApiError(.invalidRequest, "Unknown resource type \(resource.type)")
+            throw ApiError(.invalidRequest, message: "Unknown resource type \(resource.type)")
         }
         switch kind {
         case .topic where resource.name.isEmpty:
-            throw ApiError(.invalidRequest, "Default topic resources are not allowed.")
+            throw ApiError(.invalidRequest, message: "Default topic resources are not allowed.")
         case .topic:
             if let problem = TopicName.validationError(for: resource.name) {
-                throw ApiError(.invalidTopicException, "Topic name is invalid: \(problem)")
+                throw ApiError(.invalidTopicException, message: "Topic name is invalid: \(problem)")
             }
         case .broker where !resource.name.isEmpty:
             guard let id = Int32(resource.name), id >= 0 else {
-                throw ApiError(.invalidRequest, "Node id must be an integer, but it is: \(resource.name)")
+                throw ApiError(.invalidRequest, message: "Node id must be an integer, but it is: \(resource.name)")
             }
             // Brokers forward requests, so the controller may decide about another registered broker.
             guard id == node.nodeId || image.brokers[NodeId(id)] != nil else {
                 throw ApiError(
-                    .invalidRequest, "Unexpected broker id, expected \(node.nodeId), but received \(resource.name)")
+                    .invalidRequest,
+                    message: "Unexpected broker id, expected \(node.nodeId), but received \(resource.name)")
             }
         case .group where resource.name.isEmpty:
-            throw ApiError(.invalidRequest, "Default group resources are not allowed.")
-        case .group where DefinitionShard.isOne(resource.name):
-            throw ApiError(.invalidRequest, "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
+            throw ApiError(.invalidRequest, message: "Default group resources are not allowed.")
+        case .group where DefinitionShard.isShard(resource.name):
+            throw ApiError(
+                .invalidRequest, message: "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
         case .group where resource.name == BalanceLedger.group:
-            throw ApiError(.invalidRequest, "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
+            throw ApiError(
+                .invalidRequest,
+                message: "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
         case .clientMetrics where resource.name.isEmpty:
-            throw ApiError(.invalidRequest, "Subscription name can't be empty")
+            throw ApiError(.invalidRequest, message: "Subscription name can't be empty")
         default: break
         }
         return kind
     }
 
     private func value(
-        of change: ConfigurationChange, _ kind: ConfigurationResource.Kind, before: [String: String]
+        of change: ConfigurationChange, kind: ConfigurationResource.Kind, before: [String: String]
     ) throws(ApiError) -> String? {
         guard let table = Controller.table(kind) else { throw ApiError(.invalidRequest) }
         guard let operation = change.operation else { throw ApiError(.unknownServerError) }
         if operation == .delete { return nil }
         guard let value = change.value else {
-            throw ApiError(.invalidRequest, "Null value not supported for : \(change.key)")
+            throw ApiError(.invalidRequest, message: "Null value not supported for : \(change.key)")
         }
         if operation == .set { return value }
         guard let key = table[change.key], key.kind == .list else {
             throw ApiError(
                 .invalidConfig,
-                "Can't \(operation == .append ? "APPEND" : "SUBTRACT") to key"
+                message: "Can't \(operation == .append ? "APPEND" : "SUBTRACT") to key"
                     + " \(change.key) because its type is not LIST.")
         }
-        var items = splitList(before[change.key] ?? effectiveDefault(kind, change.key) ?? "")
+        var items = splitList(before[change.key] ?? effectiveDefault(kind, key: change.key) ?? "")
         for item in splitList(value) {
-            if operation == .subtract { items.removeAll { $0 == item } } else if !items.contains(item) { items.append(item) }
+            if operation == .subtract {
+                items.removeAll { $0 == item }
+            } else if !items.contains(item) {
+                items.append(item)
+            }
         }
         return items.joined(separator: ",")
     }
 
-    private func effectiveDefault(_ kind: ConfigurationResource.Kind, _ key: String) -> String? {
+    private func effectiveDefault(_ kind: ConfigurationResource.Kind, key: String) -> String? {
         kind == .topic ? layers(topic: [:])[key] : Controller.table(kind)?[key]?.defaultValue
     }
 
@@ -263,91 +280,110 @@ extension Controller {
         }
     }
 
-    /// Keys that Kafka can change while a broker runs. Martlet reads them at a start only, and rejects a change that would have
-    /// no effect.
-    private static let notWhileRunning: Set<String> = ["listeners", "listener.security.protocol.map"]
+    /// Keys that Kafka can change while a broker runs. Martlet reads them at a start only, and rejects a change that
+    /// would have no effect.
+    private static let restartOnlySettings: Set<String> = ["listeners", "listener.security.protocol.map"]
 
     private func checkValue(
-        _ kind: ConfigurationResource.Kind, _ name: String, _ key: String, _ value: String
+        _ kind: ConfigurationResource.Kind, name: String, key: String, value: String
     ) throws(ApiError) {
         switch kind {
-        case .topic: try checkTopicValue(key, value)
-        case .broker where key.hasPrefix(TieringConfiguration.removalPrefix): try checkRemoval(key, value, of: name)
-        case .broker where key.hasPrefix(TieringConfiguration.writerPrefix): try checkWriter(key, value, of: name)
+        case .topic: try checkTopicValue(key, value: value)
+        case .broker where key.hasPrefix(TieringConfiguration.removalPrefix):
+            try checkRemoval(key, value: value, of: name)
+        case .broker where key.hasPrefix(TieringConfiguration.writerPrefix):
+            try checkWriter(key, value: value, of: name)
         case .broker where ListenerKey.isStore(key):
             guard !name.isEmpty else {
                 throw ApiError(
-                    .invalidRequest, "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
+                    .invalidRequest,
+                    message:
+                        "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
             }
             try checkLength(value)
         case .broker:
-            try check(key, value, in: .broker, as: "broker")
+            try check(key, value: value, in: .broker, as: "broker")
             let mode = KeyTable.broker[key]?.mode
             if ListenerKey.isStore("listener.name.x.\(key)") {
                 throw ApiError(
                     .invalidRequest,
-                    "These security configs can be dynamically updated only per-listener using the listener prefix: [\(key)]")
+                    message:
+                        "These security configs can be dynamically updated only per-listener using the listener prefix: [\(key)]"
+                )
             }
-            if mode == .readOnly || Controller.notWhileRunning.contains(key) || key.hasPrefix("ssl.") {
-                throw ApiError(.invalidRequest, "Cannot update these configs dynamically: [\(key)]")
+            if mode == .readOnly || Controller.restartOnlySettings.contains(key) || key.hasPrefix("ssl.") {
+                throw ApiError(.invalidRequest, message: "Cannot update these configs dynamically: [\(key)]")
             }
             if mode == .perBroker, name.isEmpty {
                 throw ApiError(
                     .invalidRequest,
-                    "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
+                    message:
+                        "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
             }
-            if key == "cordoned.log.dirs" { try checkCordoned(name, value) }
-            try checkBalanceSetting(key, value, of: name)
+            if key == "cordoned.log.dirs" { try checkCordoned(name, value: value) }
+            try checkBalanceSetting(key, value: value, of: name)
         case .group:
-            try check(key, value, in: .group, as: "group")
-            if key == QueueConfiguration.singleActiveKey, isTrue(value) { try checkKnowQueues(image.brokers.keys, .invalidConfig) }
-        case .clientMetrics: try check(key, value, in: .clientMetrics, as: "client metrics")
+            try check(key, value: value, in: .group, as: "group")
+            if key == QueueConfiguration.singleActiveKey, isTrue(value) {
+                try requireQueueSupport(image.brokers.keys, code: .invalidConfig)
+            }
+        case .clientMetrics: try check(key, value: value, in: .clientMetrics, as: "client metrics")
         case .brokerLogger: break
         }
     }
 
     /// Checks cordoned log directories (KIP-1066). Only the controller's own node knows its directories.
-    private func checkCordoned(_ broker: String, _ value: String) throws(ApiError) {
+    private func checkCordoned(_ broker: String, value: String) throws(ApiError) {
         guard image.knowsCordonedDirectories else {
             throw ApiError(
                 .invalidConfig,
-                "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0")
+                message:
+                    "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
+            )
         }
-        if broker == String(node.nodeId), let problem = node.cordonedFoldersError(splitList(value)) {
-            throw ApiError(.invalidRequest, problem)
+        if broker == String(node.nodeId), let problem = node.cordonedDirectoriesError(splitList(value)) {
+            throw ApiError(.invalidRequest, message: problem)
         }
     }
 
     /// Checks values that exclude each other.
     func checkTopic(_ configuration: [String: String]) throws(ApiError) {
         let layers = layers(topic: configuration)
-        let (shortest, longest) = ("min.compaction.lag.ms", "max.compaction.lag.ms")
-        guard let least = layers[shortest].flatMap(wholeNumber), let most = layers[longest].flatMap(wholeNumber), least > most
+        let shortest = "min.compaction.lag.ms"
+        let longest = "max.compaction.lag.ms"
+        guard let least = layers[shortest].flatMap(parseInteger), let most = layers[longest].flatMap(parseInteger),
+            least > most
         else { return }
-        throw ApiError(.invalidConfig, "conflict topic config setting \(shortest) (\(least)) > \(longest) (\(most))")
+        throw ApiError(
+            .invalidConfig, message: "conflict topic config setting \(shortest) (\(least)) > \(longest) (\(most))")
     }
 
-    func checkTopicValue(_ key: String, _ value: String) throws(ApiError) {
-        try check(key, value, in: .topic, as: "topic")
+    func checkTopicValue(_ key: String, value: String) throws(ApiError) {
+        try check(key, value: value, in: .topic, as: "topic")
     }
 
-    private func check(_ name: String, _ value: String, in table: KeyTable, as what: String) throws(ApiError) {
-        if what == "broker", KeyTable.isCustom(name), max(name.utf8.count, value.utf8.count) <= Int(Int16.max) { return }
+    private func check(_ name: String, value: String, in table: KeyTable, as what: String) throws(ApiError) {
+        if what == "broker", KeyTable.isCustom(name), max(name.utf8.count, value.utf8.count) <= Int(Int16.max) {
+            return
+        }
         guard let key = table[name] else {
             let hint = table.suggestion(for: name).map { ", did you mean \($0)?" } ?? ""
-            throw ApiError(.invalidConfig, "Unknown \(what) config name: \(name)\(hint)")
+            throw ApiError(.invalidConfig, message: "Unknown \(what) config name: \(name)\(hint)")
         }
         try checkLength(value)
         if let problem = key.validationError(for: value) {
-            throw ApiError(.invalidConfig, "Invalid value \(value) for configuration \(name): \(problem)")
+            throw ApiError(.invalidConfig, message: "Invalid value \(value) for configuration \(name): \(problem)")
         }
         if key.support == .refused, value != key.defaultValue {
-            throw ApiError(.invalidConfig, "\(name) is not supported, and ignoring it could weaken durability.")
+            throw ApiError(
+                .invalidConfig, message: "\(name) is not supported, and ignoring it could weaken durability.")
         }
         let feature: ClusterFeature? = what == "topic" ? .topicSettings : what == "group" ? .groupSettings : nil
         let ofKey = name == TopicConfiguration.dedupKey ? featureGaps[.delaysAndIds] : nil
-        if key.isAddition, let feature, let gap = ofKey ?? featureGaps[feature] {
-            throw ApiError(.invalidConfig, "\(name) cannot be set until \(gap.end): not all nodes would keep and obey it.")
+        if key.isExtension, let feature, let gap = ofKey ?? featureGaps[feature] {
+            throw ApiError(
+                .invalidConfig,
+                message: "\(name) cannot be set until \(gap.enablingCondition): not all nodes would keep and obey it.")
         }
     }
 
@@ -355,7 +391,9 @@ extension Controller {
         guard value.utf8.count > Int(Int16.max) else { return }
         throw ApiError(
             .invalidConfig,
-            "The configuration value cannot be added because it exceeds the maximum value size of \(Int16.max) bytes.")
+            message:
+                "The configuration value cannot be added because it exceeds the maximum value size of \(Int16.max) bytes."
+        )
     }
 
     // MARK: Layers
@@ -363,8 +401,8 @@ extension Controller {
     /// The layers of configuration that apply to a topic.
     package func layers(topic: [String: String]) -> TopicLayers {
         TopicLayers(
-            topic: topic, brokerDynamic: image.configuration(.broker, String(node.nodeId)),
-            clusterDynamic: image.configuration(.broker, ""), node: node)
+            topic: topic, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+            clusterDynamic: image.configuration(.broker, name: ""), node: node)
     }
 
     /// All settings of a new topic with `configuration`, for the CreateTopics response.

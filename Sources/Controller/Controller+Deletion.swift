@@ -17,19 +17,20 @@ extension Controller {
         _ request: DeleteTopicsRequest, quota: PartitionQuota = { _ in true }
     ) -> Decision<DeleteTopicsResponse> {
         var decision = Decision(reply: DeleteTopicsResponse())
-        let asked =
+        let requested =
             request.topicNames.map { TopicReference(name: $0) }
             + request.topics.map { TopicReference(name: $0.name, id: $0.topicId) }
-        let counts = Dictionary(asked.map { ($0, 1) }, uniquingKeysWith: +)
+        let counts = Dictionary(requested.map { ($0, 1) }, uniquingKeysWith: +)
         var left = counts
-        for entry in asked {
+        for entry in requested {
             guard left.removeValue(forKey: entry) != nil else { continue }
             let topic = entry.name.map { image.topic(named: $0) } ?? image.topics[entry.id]
             // A topic that the request has by name and by id gets one result, under its name.
             if entry.name == nil, let topic, counts[TopicReference(name: topic.name)] == 1 { continue }
-            var (code, message) = deletionError(for: entry, topic, counts)
+            var (code, message) = deletionError(for: entry, topic: topic, counts: counts)
             if code == .none, let topic, !quota(topic.partitions.count) {
-                (code, message) = (ApiError.quotaExceeded.code, ApiError.quotaExceeded.message)
+                code = ApiError.quotaExceeded.code
+                message = ApiError.quotaExceeded.message
             }
             decision.reply.responses.append(
                 DeleteTopicsResponse.DeletableTopicResult {
@@ -39,15 +40,17 @@ extension Controller {
                     $0.errorMessage = message
                 })
             guard let topic, code == .none else { continue }
-            decision.records.append(VersionedRecord(.removeTopic(RemoveTopicRecord { $0.topicId = topic.id }), 0))
+            decision.records.append(
+                VersionedRecord(.removeTopic(RemoveTopicRecord { $0.topicId = topic.id }), version: 0))
             decision.records += groupRemoval(ofDeleted: topic.name) + objectRemoval(ofDeleted: topic)
         }
         return decision
     }
 
-    /// Returns why a topic is not deleted. A topic that the request has twice is not deleted: one of the two may be a mistake.
+    /// Returns why a topic is not deleted. A topic that the request has twice is not deleted: one of the two may be a
+    /// mistake.
     private func deletionError(
-        for entry: TopicReference, _ topic: TopicImage?, _ counts: [TopicReference: Int]
+        for entry: TopicReference, topic: TopicImage?, counts: [TopicReference: Int]
     ) -> (ErrorCode, String?) {
         let isNamed = entry.name != nil
         if isNamed, entry.id != .zero { return (.invalidRequest, "You may not specify both topic name and topic id.") }

@@ -1,13 +1,13 @@
-// Log directories of brokers in the metadata (KIP-858): which replica is in which directory, and which directories are offline or
-// cordoned.
+// Log directories of brokers in the metadata (KIP-858): which replica is in which directory, and which directories are
+// offline or cordoned.
 
 package import Basics
 package import ClusterImage
 package import WireProtocol
 
 extension Controller {
-    /// Decides an AssignReplicasToDirs request (KIP-858). A replica in an offline directory leaves the ISR; a replica that is in
-    /// an online directory again may lead.
+    /// Decides an AssignReplicasToDirs request (KIP-858). A replica in an offline directory leaves the ISR; a replica
+    /// that is in an online directory again may lead.
     package func assignReplicas(
         _ request: AssignReplicasToDirsRequest
     ) -> Decision<AssignReplicasToDirsResponse> {
@@ -21,50 +21,55 @@ extension Controller {
             decision.reply.errorCode = .unsupportedVersion
             return decision
         }
-        for folder in request.directories {
-            var answer = AssignReplicasToDirsResponse.DirectoryData { $0.id = folder.id }
-            for topic in folder.topics {
+        for directory in request.directories {
+            var response = AssignReplicasToDirsResponse.DirectoryData { $0.id = directory.id }
+            for topic in directory.topics {
                 let rules = image.topics[topic.topicId].map { self.rules(for: $0) }
-                answer.topics.append(
+                response.topics.append(
                     AssignReplicasToDirsResponse.TopicData {
                         $0.topicId = topic.topicId
-                        for asked in topic.partitions {
+                        for requested in topic.partitions {
                             let code = assign(
-                                asked.partitionIndex, of: image.topics[topic.topicId], rules, to: folder.id, registered,
-                                &decision.records)
+                                requested.partitionIndex, of: image.topics[topic.topicId], rules: rules,
+                                to: directory.id, broker: registered,
+                                records: &decision.records)
                             $0.partitions.append(
                                 AssignReplicasToDirsResponse.PartitionData {
-                                    $0.partitionIndex = asked.partitionIndex
+                                    $0.partitionIndex = requested.partitionIndex
                                     $0.errorCode = code
                                 })
                         }
                     })
             }
-            decision.reply.directories.append(answer)
+            decision.reply.directories.append(response)
         }
         return decision
     }
 
     private func assign(
-        _ index: Int32, of topic: TopicImage?, _ rules: ChangeRules?, to folder: Uuid, _ broker: BrokerImage,
-        _ records: inout [VersionedRecord]
+        _ index: Int32, of topic: TopicImage?, rules: ChangeRules?, to directory: Uuid, broker: BrokerImage,
+        records: inout [VersionedRecord]
     ) -> ErrorCode {
         guard let topic, let rules else { return .unknownTopicId }
         guard let partition = topic.partitions[index] else { return .unknownTopicOrPartition }
         guard partition.replicas.contains(broker.id) else { return .notLeaderOrFollower }
-        let isLost = !broker.isOnline(folder)
-        let moved = (broker: broker.id, folder: folder)
-        var change = change(of: partition, rules, BrokerChange(removed: isLost ? broker.id : nil, moved: moved))
-        change.directories[broker.id] = folder
+        let isLost = !broker.isOnline(directory)
+        let moved = (broker: broker.id, folder: directory)
+        var change = change(
+            of: partition, rules: rules, broker: BrokerChange(removed: isLost ? broker.id : nil, moved: moved))
+        change.directories[broker.id] = directory
         if isLost { change.inSync.removeAll { $0 == broker.id } }
-        // The log is lost, so the replica is no eligible leader any more. A single replica stays one: no other could ever lead.
-        if folder == BrokerImage.lostDirectory, partition.replicas.count > 1 { change.uncleanlyStopped.append(broker.id) }
-        if let record = record(of: change, topic, index) { records.append(record) }
+        // The log is lost, so the replica is no eligible leader any more. A single replica stays one: no other could
+        // ever lead.
+        if directory == BrokerImage.lostDirectory, partition.replicas.count > 1 {
+            change.uncleanlyStopped.append(broker.id)
+        }
+        if let record = record(of: change, topic: topic, index: index) { records.append(record) }
         return .none
     }
 
-    /// Removes offline log directories from the registration of `broker`. It leaves the ISR, and loses the leadership, of the
-    /// partitions in them.
+    /// Removes offline log directories from the registration of `broker`. It leaves the ISR, and loses the leadership,
+    /// of the partitions in them.
     package func directoriesOffline(_ offline: [Uuid], of broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker] else { return [] }
         let gone = registered.directories.filter { offline.contains($0) }

@@ -1,7 +1,8 @@
-// Elections: new leaders, in-sync replicas and eligible leader replicas of partitions when the state of a broker changes.
+// Elections: new leaders, in-sync replicas and eligible leader replicas of partitions when the state of a broker
+// changes.
 //
-// Each event returns the records for all affected partitions, sorted by topic id and partition. `PartitionChange` derives the
-// record of one partition.
+// Each event returns the records for all affected partitions, sorted by topic id and partition. `PartitionChange`
+// derives the record of one partition.
 
 package import Basics
 package import ClusterImage
@@ -30,8 +31,8 @@ extension Controller {
         changes(BrokerChange(removed: broker)) { $0.inSync.contains(broker) || $0.leader == broker }
     }
 
-    /// Returns the changes when the broker begins a controlled shutdown: it leaves the ISR and loses the leadership of partitions
-    /// with other replicas. It serves the others until it stops.
+    /// Returns the changes when the broker begins a controlled shutdown: it leaves the ISR and loses the leadership of
+    /// partitions with other replicas. It serves the others until it stops.
     package func partitionsMovedFrom(_ broker: NodeId) -> [VersionedRecord] {
         changes(BrokerChange(removed: broker)) {
             $0.replicas.count > 1 && ($0.inSync.contains(broker) || $0.leader == broker)
@@ -43,8 +44,8 @@ extension Controller {
         changes(BrokerChange(added: broker)) { $0.leader == .none }
     }
 
-    /// Returns the changes when a new incarnation of the broker registers. After an unclean shutdown its replicas may lack
-    /// records, and are no eligible leaders any more (KIP-966).
+    /// Returns the changes when a new incarnation of the broker registers. After an unclean shutdown its replicas may
+    /// lack records, and are no eligible leaders any more (KIP-966).
     package func partitionsOfFormer(_ broker: NodeId, hadCleanShutdown: Bool) -> [VersionedRecord] {
         let isClean = hadCleanShutdown || !hasEligibleLeaders
         let change = BrokerChange(
@@ -62,19 +63,19 @@ extension Controller {
     }
 
     /// The most elections in one decision. The next decision continues.
-    static let electionsMax = 1000
+    static let maxElections = 1000
 
     /// Elects preferred leaders (`leader.imbalance.check.interval.seconds`).
     package func balanceLeaders() -> [VersionedRecord] {
-        changes(BrokerChange(), election: .preferred, limit: Controller.electionsMax) { partition in
+        changes(BrokerChange(), election: .preferred, limit: Controller.maxElections) { partition in
             partition.leader != partition.replicas.first && partition.leader != .none
         }
     }
 
-    /// Holds elections for partitions without a leader. A replica out of sync can win only if `unclean.leader.election.enable` is
-    /// set.
+    /// Holds elections for partitions without a leader. A replica out of sync can win only if
+    /// `unclean.leader.election.enable` is set.
     package func electUncleanLeaders() -> [VersionedRecord] {
-        changes(BrokerChange(), limit: Controller.electionsMax) { $0.leader == .none }
+        changes(BrokerChange(), limit: Controller.maxElections) { $0.leader == .none }
     }
 
     // MARK: Changes
@@ -90,19 +91,19 @@ extension Controller {
         for topic in image.topics.values.sorted(by: { $0.id < $1.id }) {
             let affected = topic.partitions.filter { isAffected($0.value) }.sorted { $0.key < $1.key }
             guard !affected.isEmpty else { continue }
-            let own = image.configuration(.topic, topic.name)
+            let own = image.configuration(.topic, name: topic.name)
             let values = [own["min.insync.replicas"], own["unclean.leader.election.enable"]]
             let rules = known[values] ?? rules(for: topic)
             known[values] = rules
             for (index, partition) in affected {
                 guard records.count < limit else { return records }
-                var change = change(of: partition, rules, broker)
+                var change = change(of: partition, rules: rules, broker: broker)
                 if let election { change.election = election }
                 if !broker.staysAlone || partition.replicas.count > 1 {
                     change.inSync.removeAll { $0 == broker.removed || $0 == broker.uncleanlyStopped }
                 }
                 if let id = broker.uncleanlyStopped { change.uncleanlyStopped = [id] }
-                if let record = record(of: change, topic, index) { records.append(record) }
+                if let record = record(of: change, topic: topic, index: index) { records.append(record) }
             }
         }
         return records
@@ -115,9 +116,9 @@ extension Controller {
     }
 
     func rules(for topic: TopicImage) -> ChangeRules {
-        let layers = layers(topic: image.configuration(.topic, topic.name))
+        let layers = layers(topic: image.configuration(.topic, name: topic.name))
         let context = PartitionChangeContext(
-            acceptable: [], minimumInSync: layers["min.insync.replicas"].flatMap { wholeNumber($0) } ?? 1,
+            acceptable: [], minimumInSync: layers["min.insync.replicas"].flatMap { parseInteger($0) } ?? 1,
             hasEligibleLeaders: hasEligibleLeaders, hasDirectories: image.recordVersions.partition >= 1,
             epochRisesWithShrink: image.level(of: "metadata.version") < Controller.levelWithoutEpochOfShrink,
             defaultDirectories: defaultDirectories)
@@ -125,16 +126,18 @@ extension Controller {
             context: context, mayElectUnclean: layers["unclean.leader.election.enable"].map(isTrue) ?? false)
     }
 
-    func change(of partition: PartitionImage, _ topic: TopicImage) -> PartitionChange {
-        change(of: partition, rules(for: topic), BrokerChange())
+    func change(of partition: PartitionImage, topic: TopicImage) -> PartitionChange {
+        change(of: partition, rules: rules(for: topic), broker: BrokerChange())
     }
 
     /// Begins a change of `partition`. The election may be unclean if the topic's configuration allows it.
-    func change(of partition: PartitionImage, _ rules: ChangeRules, _ broker: BrokerChange) -> PartitionChange {
+    func change(of partition: PartitionImage, rules: ChangeRules, broker: BrokerChange) -> PartitionChange {
         let acceptable = partition.replicas.filter { id in
-            guard id != broker.removed, id != broker.uncleanlyStopped, let registered = image.brokers[id] else { return false }
-            let folder = id == broker.moved?.broker ? broker.moved?.folder : partition.directory(of: id)
-            return (id == broker.added || isActive(id)) && registered.isOnline(folder)
+            guard id != broker.removed, id != broker.uncleanlyStopped, let registered = image.brokers[id] else {
+                return false
+            }
+            let directory = id == broker.moved?.broker ? broker.moved?.folder : partition.directory(of: id)
+            return (id == broker.added || isActive(id)) && registered.isOnline(directory)
         }
         var context = rules.context
         context.acceptable = Set(acceptable)
@@ -144,8 +147,10 @@ extension Controller {
         return change
     }
 
-    func record(of change: PartitionChange, _ topic: TopicImage, _ index: Int32) -> VersionedRecord? {
-        change.record(topic.id, index).map { VersionedRecord(.partitionChange($0), image.recordVersions.partition) }
+    func record(of change: PartitionChange, topic: TopicImage, index: Int32) -> VersionedRecord? {
+        change.record(topic.id, index: index).map {
+            VersionedRecord(.partitionChange($0), version: image.recordVersions.partition)
+        }
     }
 
     /// The level 3.6-IV0 of `metadata.version`. From it on a smaller ISR needs no new leader epoch.
@@ -173,13 +178,13 @@ extension Controller {
             decision.reply.errorCode = .invalidRequest
             return decision
         }
-        let asked =
+        let requested =
             request.topicPartitions?.map { ($0.topic, $0.partitions) }
             ?? image.topics.values.sorted { $0.name < $1.name }.map { ($0.name, $0.partitions.keys.sorted()) }
-        for (name, partitions) in asked {
+        for (name, partitions) in requested {
             var result = ElectLeadersResponse.ReplicaElectionResult { $0.topic = name }
             for index in partitions {
-                let error = elect(name, index, election, &decision.records)
+                let error = elect(name, index: index, election: election, records: &decision.records)
                 // A request for all partitions gets no results for those that need no election.
                 if request.topicPartitions == nil, error?.code == .electionNotNeeded { continue }
                 result.partitionResult.append(
@@ -203,22 +208,24 @@ extension Controller {
     }
 
     private func elect(
-        _ name: String, _ index: Int32, _ election: PartitionChange.Election, _ records: inout [VersionedRecord]
+        _ name: String, index: Int32, election: PartitionChange.Election, records: inout [VersionedRecord]
     ) -> ApiError? {
         guard let topic = image.topic(named: name) else {
-            return ApiError(.unknownTopicOrPartition, "No such topic as \(name)")
+            return ApiError(.unknownTopicOrPartition, message: "No such topic as \(name)")
         }
         guard let partition = topic.partitions[index] else {
-            return ApiError(.unknownTopicOrPartition, "No such partition as \(name)-\(index)")
+            return ApiError(.unknownTopicOrPartition, message: "No such partition as \(name)-\(index)")
         }
         let isNeeded = election == .preferred ? partition.leader != partition.replicas.first : partition.leader == .none
-        guard isNeeded else { return ApiError(.electionNotNeeded, "Leader election not needed for topic partition.") }
-        var change = change(of: partition, topic)
+        guard isNeeded else {
+            return ApiError(.electionNotNeeded, message: "Leader election not needed for topic partition.")
+        }
+        var change = change(of: partition, topic: topic)
         change.election = election
-        guard let record = record(of: change, topic, index) else {
+        guard let record = record(of: change, topic: topic, index: index) else {
             return election == .preferred
-                ? ApiError(.preferredLeaderNotAvailable, "The preferred leader was not available.")
-                : ApiError(.eligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+                ? ApiError(.preferredLeaderNotAvailable, message: "The preferred leader was not available.")
+                : ApiError(.eligibleLeadersNotAvailable, message: "Eligible topic partition leaders are not available.")
         }
         records.append(record)
         return nil

@@ -1,7 +1,7 @@
 // Finalized feature levels of the cluster (KIP-584, KIP-778), and the unregistration of controllers.
 //
-// Rule: a request changes all its features or none. This controller, every registered broker and every registered controller must
-// support a level.
+// Rule: a request changes all its features or none. This controller, every registered broker and every registered
+// controller must support a level.
 
 package import Basics
 import ClusterImage
@@ -9,9 +9,9 @@ import Configuration
 package import WireProtocol
 
 extension Controller {
-    /// Decides an UpdateFeatures request. Each rejection has the code INVALID_UPDATE_VERSION and a text. `kraftVersion` is the
-    /// present level of the quorum, which is no metadata record: the caller raises it if the decision has no error. `voters` are
-    /// those of the quorum.
+    /// Decides an UpdateFeatures request. Each rejection has the code INVALID_UPDATE_VERSION and a text. `kraftVersion`
+    /// is the present level of the quorum, which is no metadata record: the caller raises it if the decision has no
+    /// error. `voters` are those of the quorum.
     package func updateFeatures(
         _ request: UpdateFeaturesRequest, kraftVersion: Int16 = 1, voters: [NodeId] = []
     ) -> Decision<UpdateFeaturesResponse> {
@@ -21,7 +21,9 @@ extension Controller {
         for update in request.featureUpdates {
             let isKraftVersion = update.feature == "kraft.version"
             let current = isKraftVersion ? kraftVersion : image.level(of: update.feature)
-            if let reason = updateError(for: update, current, voters) ?? missingDependency(of: update, wanted) {
+            if let reason = updateError(for: update, current: current, voters: voters)
+                ?? missingDependency(of: update, wanted: wanted)
+            {
                 return Decision(
                     reply: UpdateFeaturesResponse {
                         $0.errorCode = .invalidUpdateVersion
@@ -35,8 +37,10 @@ extension Controller {
                 $0.name = update.feature
                 $0.featureLevel = update.maxVersionLevel
             }
-            records.append(VersionedRecord(.featureLevel(record), 0))
-            if update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0 { records += recordsOfOneMinimum }
+            records.append(VersionedRecord(.featureLevel(record), version: 0))
+            if update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0 {
+                records += clusterWideMinIsrRecords
+            }
         }
         let reply = UpdateFeaturesResponse {
             $0.errorMessage = nil
@@ -54,23 +58,23 @@ extension Controller {
     /// The first level of `metadata.version` whose records have eligible leader replicas.
     private static let levelOfEligibleLeaders: Int16 = 23
 
-    /// Records that give the whole cluster one `min.insync.replicas`: with eligible leader replicas, all leaders and the
-    /// controller must use the same value (KIP-966).
-    private var recordsOfOneMinimum: [VersionedRecord] {
+    /// Records that give the whole cluster one `min.insync.replicas`: with eligible leader replicas, all leaders and
+    /// the controller must use the same value (KIP-966).
+    private var clusterWideMinIsrRecords: [VersionedRecord] {
         let key = "min.insync.replicas"
         var records: [VersionedRecord] = []
-        if image.configuration(.broker, "")[key] == nil {
-            records.append(Controller.configRecord(.broker, "", key, node[key] ?? "1"))
+        if image.configuration(.broker, name: "")[key] == nil {
+            records.append(Controller.configRecord(.broker, name: "", key: key, value: node[key] ?? "1"))
         }
         for (resource, values) in image.configurations.sorted(by: { $0.key < $1.key })
         where resource.kind == .broker && !resource.name.isEmpty && values[key] != nil {
-            records.append(Controller.configRecord(.broker, resource.name, key, nil))
+            records.append(Controller.configRecord(.broker, name: resource.name, key: key, value: nil))
         }
         return records
     }
 
     private func missingDependency(
-        of update: UpdateFeaturesRequest.FeatureUpdateKey, _ wanted: [String: Int16]
+        of update: UpdateFeaturesRequest.FeatureUpdateKey, wanted: [String: Int16]
     ) -> String? {
         let name = "metadata.version"
         guard update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0,
@@ -81,12 +85,13 @@ extension Controller {
     }
 
     /// Levels of `metadata.version` that changed the format of records. A downgrade must not cross one of them.
-    private static let levelsWithOtherRecords: Set<Int16> = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33]
+    private static let formatChangingLevels: Set<Int16> = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33]
 
     private func updateError(
-        for update: UpdateFeaturesRequest.FeatureUpdateKey, _ current: Int16, _ voters: [NodeId]
+        for update: UpdateFeaturesRequest.FeatureUpdateKey, current: Int16, voters: [NodeId]
     ) -> String? {
-        let (name, wanted) = (update.feature, update.maxVersionLevel)
+        let name = update.feature
+        let wanted = update.maxVersionLevel
         // Version 0 has only a flag, which allows a safe downgrade.
         let kind = update.allowDowngrade ? FeatureUpgrade.safeDowngrade : FeatureUpgrade(rawValue: update.upgradeType)
         guard let kind else { return "The controller does not support the given upgrade type." }
@@ -97,14 +102,17 @@ extension Controller {
         guard wanted == 0 && known.lowerBound == 0 || known.contains(wanted) else {
             return "Local controller \(node.nodeId) only supports versions \(known.lowerBound)-\(known.upperBound)"
         }
-        if let reason = unsupportedReason(on: nodesWithout(name, wanted), wanted) ?? unregistered(voters) { return reason }
+        if let reason = unsupportedReason(on: nodesWithout(name, level: wanted), level: wanted) ?? unregistered(voters)
+        {
+            return reason
+        }
         if name == "kraft.version", wanted < current { return "The level of the quorum cannot be lowered." }
         if wanted < current {
             if kind == .upgrade {
                 return "Can't downgrade the version of this feature without setting the upgrade type to either safe or"
                     + " unsafe downgrade."
             }
-            if name == "metadata.version", !Controller.levelsWithOtherRecords.isDisjoint(with: (wanted + 1)...current) {
+            if name == "metadata.version", !Controller.formatChangingLevels.isDisjoint(with: (wanted + 1)...current) {
                 return kind == .unsafeDowngrade
                     ? "Unsafe metadata downgrade is not supported in this version."
                     : "Refusing to perform the requested downgrade because it might delete metadata information."
@@ -125,7 +133,7 @@ extension Controller {
     }
 
     /// Returns the registered nodes that do not support `level`, sorted by id.
-    private func nodesWithout(_ feature: String, _ level: Int16) -> [String] {
+    private func nodesWithout(_ feature: String, level: Int16) -> [String] {
         guard level > 0, feature != "kraft.version" else { return [] }
         let brokers = image.brokers.values.sorted { $0.id < $1.id }
             .filter { !($0.features[feature]?.contains(level) ?? false) }
@@ -137,7 +145,7 @@ extension Controller {
         return brokers.map { "Broker \($0.id)" } + controllers.map { "Controller \($0.key)" }
     }
 
-    private func unsupportedReason(on nodes: [String], _ level: Int16) -> String? {
+    private func unsupportedReason(on nodes: [String], level: Int16) -> String? {
         nodes.first.map { "\($0) does not support version \(level) of this feature." }
     }
 
@@ -152,7 +160,7 @@ extension Controller {
         }
         let record = UnregisterControllerRecord { $0.controllerId = controller.rawValue }
         return Decision(
-            records: [VersionedRecord(.unregisterController(record), 0)],
+            records: [VersionedRecord(.unregisterController(record), version: 0)],
             reply: UnregisterControllerResponse { $0.errorMessage = "" })
     }
 }

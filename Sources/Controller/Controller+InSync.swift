@@ -1,5 +1,5 @@
-// AlterPartition: a leader asks for another ISR (KIP-497). The controller rejects a request with an old partition epoch, so that
-// the leader does not overwrite an election.
+// AlterPartition: a leader asks for another ISR (KIP-497). The controller rejects a request with an old partition
+// epoch, so that the leader does not overwrite an election.
 
 import Basics
 import ClusterImage
@@ -22,13 +22,14 @@ extension Controller {
             decision.reply.topics.append(
                 AlterPartitionResponse.TopicData {
                     $0.topicId = topic.topicId
-                    for asked in topic.partitions {
-                        let isFirst = seen.insert(TopicPartition("\(topic.topicId)", asked.partitionIndex)).inserted
+                    for requested in topic.partitions {
+                        let isFirst = seen.insert(TopicPartition("\(topic.topicId)", requested.partitionIndex)).inserted
                         var response =
                             isFirst
-                            ? alter(asked, image.topics[topic.topicId], of: broker, &decision.records)
+                            ? alter(
+                                requested, topic: image.topics[topic.topicId], of: broker, records: &decision.records)
                             : Controller.errorResponse(.invalidRequest)
-                        response.partitionIndex = asked.partitionIndex
+                        response.partitionIndex = requested.partitionIndex
                         $0.partitions.append(response)
                     }
                 })
@@ -36,27 +37,31 @@ extension Controller {
         return decision
     }
 
-    private static func errorResponse(_ code: ErrorCode) -> PartitionResponse { PartitionResponse { $0.errorCode = code } }
+    private static func errorResponse(_ code: ErrorCode) -> PartitionResponse {
+        PartitionResponse { $0.errorCode = code }
+    }
 
     private func alter(
-        _ asked: RequestedPartition, _ topic: TopicImage?, of broker: NodeId, _ records: inout [VersionedRecord]
+        _ requested: RequestedPartition, topic: TopicImage?, of broker: NodeId, records: inout [VersionedRecord]
     ) -> PartitionResponse {
         guard let topic else { return Controller.errorResponse(.unknownTopicId) }
-        guard let partition = topic.partitions[asked.partitionIndex] else {
+        guard let partition = topic.partitions[requested.partitionIndex] else {
             return Controller.errorResponse(.unknownTopicOrPartition)
         }
         // Versions before 3 carry no broker epochs.
         let members =
-            asked.newIsrWithEpochs.isEmpty
-            ? asked.newIsr.map { (id: NodeId($0), epoch: -1) }
-            : asked.newIsrWithEpochs.map { (id: NodeId($0.brokerId), epoch: $0.brokerEpoch) }
-        if let code = alterationError(for: asked, members, partition, broker) { return Controller.errorResponse(code) }
-        var change = change(of: partition, topic)
+            requested.newIsrWithEpochs.isEmpty
+            ? requested.newIsr.map { (id: NodeId($0), epoch: -1) }
+            : requested.newIsrWithEpochs.map { (id: NodeId($0.brokerId), epoch: $0.brokerEpoch) }
+        if let code = alterationError(for: requested, members: members, partition: partition, broker: broker) {
+            return Controller.errorResponse(code)
+        }
+        var change = change(of: partition, topic: topic)
         change.inSync = members.map(\.id)
-        change.isRecovering = asked.leaderRecoveryState != 0
+        change.isRecovering = requested.leaderRecoveryState != 0
         var after = partition
-        if let record = change.record(topic.id, asked.partitionIndex) {
-            records.append(VersionedRecord(.partitionChange(record), image.recordVersions.partition))
+        if let record = change.record(topic.id, index: requested.partitionIndex) {
+            records.append(VersionedRecord(.partitionChange(record), version: image.recordVersions.partition))
             after.apply(record)
             // The end of a reassignment may have moved the leadership away from the sender.
             if after.leader != broker { return Controller.errorResponse(.newLeaderElected) }
@@ -71,26 +76,28 @@ extension Controller {
     }
 
     private func alterationError(
-        for asked: RequestedPartition, _ members: [(id: NodeId, epoch: Int64)], _ partition: PartitionImage, _ broker: NodeId
+        for requested: RequestedPartition, members: [(id: NodeId, epoch: Int64)], partition: PartitionImage,
+        broker: NodeId
     ) -> ErrorCode? {
         // A leader with a greater epoch knows a newer active controller.
-        if asked.leaderEpoch > partition.leaderEpoch.rawValue { return .notController }
-        if asked.partitionEpoch > partition.partitionEpoch { return .notController }
-        if asked.leaderEpoch < partition.leaderEpoch.rawValue { return .fencedLeaderEpoch }
+        if requested.leaderEpoch > partition.leaderEpoch.rawValue { return .notController }
+        if requested.partitionEpoch > partition.partitionEpoch { return .notController }
+        if requested.leaderEpoch < partition.leaderEpoch.rawValue { return .fencedLeaderEpoch }
         guard broker == partition.leader else { return .invalidRequest }
-        if asked.partitionEpoch < partition.partitionEpoch { return .invalidUpdateVersion }
+        if requested.partitionEpoch < partition.partitionEpoch { return .invalidUpdateVersion }
         let ids = members.map(\.id)
-        guard Set(ids).count == ids.count, ids.contains(partition.leader), ids.allSatisfy(partition.replicas.contains) else {
+        guard Set(ids).count == ids.count, ids.contains(partition.leader), ids.allSatisfy(partition.replicas.contains)
+        else {
             return .invalidRequest
         }
-        guard (0...1).contains(asked.leaderRecoveryState) else { return .invalidRequest }
-        let recovers = asked.leaderRecoveryState == 1
+        guard (0...1).contains(requested.leaderRecoveryState) else { return .invalidRequest }
+        let recovers = requested.leaderRecoveryState == 1
         if recovers, ids.count > 1 || !partition.isRecovering { return .invalidRequest }
         return members.contains { !mayBeInSync($0.id, epoch: $0.epoch) } ? .ineligibleReplica : nil
     }
 
-    /// Whether a broker may join an ISR: not while it is fenced or shuts down (KIP-841), and only with the epoch of its present
-    /// registration (KIP-903).
+    /// Whether a broker may join an ISR: not while it is fenced or shuts down (KIP-841), and only with the epoch of its
+    /// present registration (KIP-903).
     private func mayBeInSync(_ id: NodeId, epoch: Int64) -> Bool {
         guard isActive(id) else { return false }
         return epoch == -1 || epoch == image.brokers[id]?.epoch

@@ -1,5 +1,5 @@
-// Reassignments of partitions to other brokers (KIP-455). The new replicas are added first. When they are in sync, `PartitionChange`
-// removes the old ones. Meanwhile the partition has `adding` and `removing` replicas.
+// Reassignments of partitions to other brokers (KIP-455). The new replicas are added first. When they are in sync,
+// `PartitionChange` removes the old ones. Meanwhile the partition has `adding` and `removing` replicas.
 
 package import Basics
 import ClusterImage
@@ -9,12 +9,12 @@ package import WireProtocol
 extension Controller {
     private typealias PartitionResponse = AlterPartitionReassignmentsResponse.ReassignablePartitionResponse
 
-    /// Decides an AlterPartitionReassignments request. Each partition succeeds or fails alone. `limits` has the number of replicas
-    /// that a broker has files for.
+    /// Handles AlterPartitionReassignments. Each partition succeeds or fails independently. `limits` holds each
+    /// broker's replica capacity.
     package func alterReassignments(
         _ request: AlterPartitionReassignmentsRequest, limits: [NodeId: Int] = [:]
     ) -> Decision<AlterPartitionReassignmentsResponse> {
-        var room = ReplicaRoom(limits, in: image)
+        var capacity = ReplicaCapacity(limits, in: image)
         var decision = Decision(reply: AlterPartitionReassignmentsResponse())
         decision.reply.errorMessage = nil
         decision.reply.allowReplicationFactorChange = request.allowReplicationFactorChange
@@ -22,12 +22,13 @@ extension Controller {
             decision.reply.responses.append(
                 AlterPartitionReassignmentsResponse.ReassignableTopicResponse {
                     $0.name = topic.name
-                    for asked in topic.partitions {
+                    for requested in topic.partitions {
                         let error = reassign(
-                            asked, topic.name, mayChangeFactor: request.allowReplicationFactorChange, &room, &decision.records)
+                            requested, name: topic.name, mayChangeFactor: request.allowReplicationFactorChange,
+                            capacity: &capacity, records: &decision.records)
                         $0.partitions.append(
                             PartitionResponse {
-                                $0.partitionIndex = asked.partitionIndex
+                                $0.partitionIndex = requested.partitionIndex
                                 $0.errorCode = error?.code ?? .none
                                 $0.errorMessage = error?.message
                             })
@@ -44,24 +45,25 @@ extension Controller {
     }
 
     private func reassign(
-        _ asked: AlterPartitionReassignmentsRequest.ReassignablePartition, _ name: String, mayChangeFactor: Bool,
-        _ room: inout ReplicaRoom, _ records: inout [VersionedRecord]
+        _ requested: AlterPartitionReassignmentsRequest.ReassignablePartition, name: String, mayChangeFactor: Bool,
+        capacity: inout ReplicaCapacity, records: inout [VersionedRecord]
     ) -> ApiError? {
         do throws(ApiError) {
             guard let topic = image.topic(named: name) else {
-                throw ApiError(.unknownTopicOrPartition, "Unable to find a topic named \(name).")
+                throw ApiError(.unknownTopicOrPartition, message: "Unable to find a topic named \(name).")
             }
-            guard let partition = topic.partitions[asked.partitionIndex] else {
-                throw ApiError(.unknownTopicOrPartition, "Unable to find partition \(name):\(asked.partitionIndex).")
+            guard let partition = topic.partitions[requested.partitionIndex] else {
+                throw ApiError(
+                    .unknownTopicOrPartition, message: "Unable to find partition \(name):\(requested.partitionIndex).")
             }
             let change =
-                if let target = asked.replicas?.map(NodeId.init) {
-                    try reassignment(of: partition, topic, to: target, mayChangeFactor: mayChangeFactor)
+                if let target = requested.replicas?.map(NodeId.init) {
+                    try reassignment(of: partition, topic: topic, to: target, mayChangeFactor: mayChangeFactor)
                 } else {
-                    try cancellation(of: partition, topic, asked.partitionIndex)
+                    try cancellation(of: partition, topic: topic, index: requested.partitionIndex)
                 }
-            try room.reserve(change.replicas.filter { !partition.replicas.contains($0) })
-            if let record = record(of: change, topic, asked.partitionIndex) { records.append(record) }
+            try capacity.reserve(change.replicas.filter { !partition.replicas.contains($0) })
+            if let record = record(of: change, topic: topic, index: requested.partitionIndex) { records.append(record) }
             return nil
         } catch {
             return error
@@ -69,7 +71,7 @@ extension Controller {
     }
 
     private func reassignment(
-        of partition: PartitionImage, _ topic: TopicImage, to target: [NodeId], mayChangeFactor: Bool
+        of partition: PartitionImage, topic: TopicImage, to target: [NodeId], mayChangeFactor: Bool
     ) throws(ApiError) -> PartitionChange {
         try checkManual([target], factor: nil, present: partition.replicas)
         try check(
@@ -79,9 +81,10 @@ extension Controller {
         let factor = Set(partition.replicas).union(partition.adding).subtracting(partition.removing).count
         guard mayChangeFactor || factor == target.count else {
             throw ApiError(
-                .invalidReplicationFactor, "The replication factor is changed from \(factor) to \(target.count)")
+                .invalidReplicationFactor,
+                message: "The replication factor is changed from \(factor) to \(target.count)")
         }
-        var change = change(of: partition, topic)
+        var change = change(of: partition, topic: topic)
         // As in Kafka, a reassignment makes no unclean election.
         change.election = .online
         let removing = partition.replicas.filter { !target.contains($0) }.sorted()
@@ -92,12 +95,12 @@ extension Controller {
     }
 
     private func cancellation(
-        of partition: PartitionImage, _ topic: TopicImage, _ index: Int32
+        of partition: PartitionImage, topic: TopicImage, index: Int32
     ) throws(ApiError) -> PartitionChange {
         guard !partition.adding.isEmpty || !partition.removing.isEmpty else {
-            throw ApiError(.noReassignmentInProgress, "No partition reassignment is in progress.")
+            throw ApiError(.noReassignmentInProgress, message: "No partition reassignment is in progress.")
         }
-        var change = change(of: partition, topic)
+        var change = change(of: partition, topic: topic)
         change.replicas = partition.replicas.filter { !partition.adding.contains($0) }
         change.inSync = partition.inSync.filter { !partition.adding.contains($0) }
         if change.inSync.isEmpty {
@@ -105,7 +108,7 @@ extension Controller {
             guard change.election == .unclean, let first = change.replicas.first else {
                 throw ApiError(
                     .invalidReplicaAssignment,
-                    "Unable to revert partition assignment for \(topic.name):\(index) because it"
+                    message: "Unable to revert partition assignment for \(topic.name):\(index) because it"
                         + " would require an unclean leader election.")
             }
             change.inSync = hasEligibleLeaders ? [] : [first]
@@ -117,13 +120,13 @@ extension Controller {
 
     /// Responds to a ListPartitionReassignments request.
     package func listReassignments(_ request: ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
-        let asked =
+        let requested =
             request.topics?.map { ($0.name, $0.partitionIndexes) }
             ?? image.topics.values.sorted { $0.name < $1.name }.map { ($0.name, $0.partitions.keys.sorted()) }
         return ListPartitionReassignmentsResponse {
             $0.errorMessage = nil
-            for (name, indexes) in asked {
-                let ongoing = indexes.compactMap { reassignment(name, $0) }
+            for (name, indexes) in requested {
+                let ongoing = indexes.compactMap { reassignment(name, index: $0) }
                 guard !ongoing.isEmpty else { continue }
                 $0.topics.append(
                     ListPartitionReassignmentsResponse.OngoingTopicReassignment {
@@ -135,7 +138,7 @@ extension Controller {
     }
 
     private func reassignment(
-        _ name: String, _ index: Int32
+        _ name: String, index: Int32
     ) -> ListPartitionReassignmentsResponse.OngoingPartitionReassignment? {
         guard let partition = image.topic(named: name)?.partitions[index],
             !partition.adding.isEmpty || !partition.removing.isEmpty

@@ -17,7 +17,8 @@ package enum SupportedFeatures {
         ("kraft.version", 0...1, 1),
     ]
 
-    /// Returns the supported features as a request or record of a registration has them, and the level of `ClusterFeature`.
+    /// Returns the supported features as a request or record of a registration has them, and the level of
+    /// `ClusterFeature`.
     package static func registered<Feature: FeatureFields>(hasBucket: Bool = false) -> [Feature] {
         all.map { Feature(name: $0.name, levels: $0.range) }
             + [
@@ -33,7 +34,7 @@ package enum SupportedFeatures {
                 $0.name = feature.name
                 $0.featureLevel = feature.initial
             }
-            return VersionedRecord(.featureLevel(record), 0)
+            return VersionedRecord(.featureLevel(record), version: 0)
         }
     }
 }
@@ -62,22 +63,26 @@ package struct BrokerDescription: Sendable {
 }
 
 extension Controller {
-    /// The first records of a new cluster, as one transaction. `formatted` are the records that were written when the metadata
-    /// log directory was formatted.
+    /// The first records of a new cluster, as one transaction. `formatted` are the records that were written when the
+    /// metadata log directory was formatted.
     package func bootstrap(_ formatted: [VersionedRecord]) -> [VersionedRecord] {
         var records: [VersionedRecord] = []
-        records.append(VersionedRecord(.beginTransaction(BeginTransactionRecord { $0.name = "Bootstrap records" }), 0))
+        records.append(
+            VersionedRecord(.beginTransaction(BeginTransactionRecord { $0.name = "Bootstrap records" }), version: 0))
         records += formatted
-        records.append(Controller.configRecord(.broker, "", "min.insync.replicas", node["min.insync.replicas"] ?? "1"))
-        records.append(VersionedRecord(.endTransaction(EndTransactionRecord()), 0))
+        records.append(
+            Controller.configRecord(
+                .broker, name: "", key: "min.insync.replicas", value: node["min.insync.replicas"] ?? "1"))
+        records.append(VersionedRecord(.endTransaction(EndTransactionRecord()), version: 0))
         return records
     }
 
-    /// Aborts the metadata transaction that a former controller has left open: no record would take effect before its end.
+    /// Aborts the metadata transaction that a former controller has left open: no record would take effect before its
+    /// end.
     package func abandonTransaction() -> [VersionedRecord] {
         guard image.isInTransaction else { return [] }
         let abort = AbortTransactionRecord { $0.reason = "the controller that began it has failed" }
-        return [VersionedRecord(.abortTransaction(abort), 0)]
+        return [VersionedRecord(.abortTransaction(abort), version: 0)]
     }
 
     /// Registers a controller.
@@ -91,11 +96,11 @@ extension Controller {
             $0.endPoints = endpoints
             $0.features = features
         }
-        return [VersionedRecord(.registerController(record), 0)]
+        return [VersionedRecord(.registerController(record), version: 0)]
     }
 
-    /// Why a broker cannot register: it does not support a finalized feature level (KIP-584), or a directory id is zero or not
-    /// unique.
+    /// Why a broker cannot register: it does not support a finalized feature level (KIP-584), or a directory id is zero
+    /// or not unique.
     package func registrationError(for broker: BrokerDescription) -> ErrorCode? {
         for (name, level) in image.features where level > 0 {
             let known = broker.features.first { $0.name == name }
@@ -111,10 +116,12 @@ extension Controller {
         return isDistinct && !directories.contains(.zero) ? nil : .invalidRegistration
     }
 
-    /// Registers a broker, which begins fenced; other replicas lead the partitions of its former incarnation, which the caller
-    /// knows to be dead. `epoch` is the offset that the registration record will have. `hadCleanShutdown` says whether the former
-    /// incarnation had a clean shutdown.
-    package func register(_ broker: BrokerDescription, epoch: Offset, hadCleanShutdown: Bool = true) -> [VersionedRecord] {
+    /// Registers a broker, which begins fenced; other replicas lead the partitions of its former incarnation, which the
+    /// caller knows to be dead. `epoch` is the offset that the registration record will have. `hadCleanShutdown` says
+    /// whether the former incarnation had a clean shutdown.
+    package func register(_ broker: BrokerDescription, epoch: Offset, hadCleanShutdown: Bool = true)
+        -> [VersionedRecord]
+    {
         let record = RegisterBrokerRecord {
             $0.brokerId = broker.id.rawValue
             $0.incarnationId = broker.incarnation
@@ -125,7 +132,7 @@ extension Controller {
             $0.logDirs = broker.directories
             $0.features = broker.features
         }
-        return [VersionedRecord(.registerBroker(record), image.recordVersions.registerBroker)]
+        return [VersionedRecord(.registerBroker(record), version: image.recordVersions.registerBroker)]
             + partitionsOfFormer(broker.id, hadCleanShutdown: hadCleanShutdown)
     }
 
@@ -140,15 +147,23 @@ extension Controller {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
         // A single broker keeps its leaderships: no other broker needs the change.
         let left = image.brokers.count > 1 ? partitionsFenced(from: broker) : []
-        return left + [registered.change(version: 1) { ($0.fenced, $0.inControlledShutdown) = (1, 1) }]
+        return left + [
+            registered.change(version: 1) {
+                $0.fenced = 1
+                $0.inControlledShutdown = 1
+            }
+        ]
     }
 }
 
 extension BrokerImage {
     /// The record of a change of this registration. `version` is the first one with the fields that `fill` sets.
-    func change(version: Int16, _ fill: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
-        var change = BrokerRegistrationChangeRecord { ($0.brokerId, $0.brokerEpoch) = (id.rawValue, epoch) }
+    func change(version: Int16, fill: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
+        var change = BrokerRegistrationChangeRecord {
+            $0.brokerId = id.rawValue
+            $0.brokerEpoch = epoch
+        }
         fill(&change)
-        return VersionedRecord(.brokerRegistrationChange(change), version)
+        return VersionedRecord(.brokerRegistrationChange(change), version: version)
     }
 }

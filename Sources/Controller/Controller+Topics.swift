@@ -8,63 +8,67 @@ package import WireProtocol
 extension Controller {
     // MARK: Creation
 
-    /// Decides a CreateTopics request. Each topic succeeds or fails alone. `limits` has the number of replicas that a broker has
-    /// files for. `quota` counts the partitions, also those that are only validated.
+    /// Handles CreateTopics. Each topic succeeds or fails independently. `limits` holds each broker's replica capacity.
+    /// `quota` is charged even for validate-only requests.
     package mutating func createTopics(
         _ request: CreateTopicsRequest, limits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
     ) -> Decision<CreateTopicsResponse> {
-        var room = ReplicaRoom(limits, in: image)
+        var capacity = ReplicaCapacity(limits, in: image)
         var decision = Decision(reply: CreateTopicsResponse())
         if exceedsPartitionLimit(request) {
             let names = request.topics.map(\.name)
-            decision.reply.topics = names.map { Controller.failed($0, .tooManyPartitions) }
+            decision.reply.topics = names.map { Controller.failed($0, error: .tooManyPartitions) }
             return decision
         }
         var counts: [String: Int] = [:]
         for topic in request.topics { counts[topic.name, default: 0] += 1 }
         var created: Set<String> = []
-        var (duplicates, restored) = (Set<String>(), Set<Uuid>())
+        var duplicates = Set<String>()
+        var restored = Set<Uuid>()
         for topic in request.topics {
             if counts[topic.name, default: 0] > 1 {
                 guard duplicates.insert(topic.name).inserted else { continue }
-                let error = ApiError(.invalidRequest, "Duplicate topic name.")
-                decision.reply.topics.append(Controller.failed(topic.name, error))
+                let error = ApiError(.invalidRequest, message: "Duplicate topic name.")
+                decision.reply.topics.append(Controller.failed(topic.name, error: error))
                 continue
             }
             do throws(ApiError) {
-                let plan = try plan(topic, alsoCreated: created, room)
-                try room.reserve(for: plan.records)
+                let plan = try plan(topic, alsoCreated: created, capacity: capacity)
+                try capacity.reserve(for: plan.records)
                 guard quota(Int(plan.result.numPartitions)) else { throw ApiError.quotaExceeded }
-                if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({ Uuid($0) }),
+                if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({
+                    Uuid($0)
+                }),
                     !restored.insert(id).inserted
                 {
-                    throw ApiError(.invalidRequest, "Another topic of the request takes the objects of \(id).")
+                    throw ApiError(.invalidRequest, message: "Another topic of the request takes the objects of \(id).")
                 }
                 created.insert(topic.name)
                 if !request.validateOnly { decision.records += plan.records }
                 decision.reply.topics.append(plan.result)
             } catch {
-                decision.reply.topics.append(Controller.failed(topic.name, error))
+                decision.reply.topics.append(Controller.failed(topic.name, error: error))
             }
         }
-        // Each of the partitions may have a topic of its own, and that a setting.
-        guard let error = decision.sizeError(countMax: 3 * Controller.partitionsPerRequestMax) else { return decision }
+        // Allow three records per partition: the partition, its topic and one setting.
+        guard let error = decision.sizeError(maxCount: 3 * Controller.maxPartitionsPerRequest) else { return decision }
         return Decision(
-            reply: CreateTopicsResponse { $0.topics = counts.keys.sorted().map { Controller.failed($0, error) } })
+            reply: CreateTopicsResponse { $0.topics = counts.keys.sorted().map { Controller.failed($0, error: error) } }
+        )
     }
 
-    /// Whether the request is for too many partitions. This is checked first: the replicas of too many partitions would fill the
-    /// memory.
+    /// Whether the request is for too many partitions. This is checked first: the replicas of too many partitions would
+    /// fill the memory.
     private func exceedsPartitionLimit(_ request: CreateTopicsRequest) -> Bool {
         let counts = request.topics.map { topic in
             topic.assignments.isEmpty
                 ? max(0, topic.numPartitions == -1 ? node.int("num.partitions") : Int(topic.numPartitions))
                 : topic.assignments.count
         }
-        return counts.reduce(0, +) > Controller.partitionsPerRequestMax
+        return counts.reduce(0, +) > Controller.maxPartitionsPerRequest
     }
 
-    private static func failed(_ name: String, _ error: ApiError) -> CreateTopicsResponse.CreatableTopicResult {
+    private static func failed(_ name: String, error: ApiError) -> CreateTopicsResponse.CreatableTopicResult {
         CreateTopicsResponse.CreatableTopicResult {
             $0.name = name
             $0.errorCode = error.code
@@ -81,31 +85,32 @@ extension Controller {
     }
 
     private mutating func plan(
-        _ topic: CreateTopicsRequest.CreatableTopic, alsoCreated: Set<String>, _ room: ReplicaRoom
+        _ topic: CreateTopicsRequest.CreatableTopic, alsoCreated: Set<String>, capacity: ReplicaCapacity
     ) throws(ApiError) -> Plan {
         try checkName(topic.name)
-        // Clients of AMQP have `a.b` beside `a_b`.
+        // AMQP queues skip the collision check, because clients may declare both `a.b` and `a_b`.
         if !topic.configs.contains(where: { $0.name == QueueConfiguration.declarationKey }) {
             try checkCollision(topic.name, alsoCreated: alsoCreated)
         }
         var configuration: [String: String] = [:]
         for entry in topic.configs {
             guard let value = entry.value else {
-                throw ApiError(.invalidConfig, "Null value not supported for topic configs: \(entry.name)")
+                throw ApiError(.invalidConfig, message: "Null value not supported for topic configs: \(entry.name)")
             }
-            try checkTopicValue(entry.name, value)
+            try checkTopicValue(entry.name, value: value)
             configuration[entry.name] = value
         }
         try checkTopic(configuration)
         var topic = topic
-        applyQueueReplication(to: &topic, &configuration)
-        let (name, queue) = (topic.name, QueueConfiguration(configuration))
+        applyQueueReplication(to: &topic, configuration: &configuration)
+        let name = topic.name
+        let queue = QueueConfiguration(configuration)
         let requirements = ReplicaRequirements(topic: name, configuration: configuration)
-        let assignments = try replicas(for: topic, queue, requirements, room)
+        let assignments = try replicas(for: topic, queue: queue, requirements: requirements, capacity: capacity)
         configuration = withQueueDefaults(configuration, replicas: assignments, isNew: true)
-        try checkQueue(name, configuration, replicas: assignments)
+        try checkQueue(name, configuration: configuration, replicas: assignments)
         if queue.isQueue { try checkGroupIsFree(forQueue: name) }
-        try checkTiering(name, configuration, before: [:])
+        try checkTiering(name, after: configuration, before: [:])
         try check(requirements, on: assignments.joined(), code: .invalidReplicaAssignment)
         let restoring = try restoreRecords(configuration)
         let id = newId()
@@ -114,15 +119,15 @@ extension Controller {
                 .topic(
                     TopicRecord {
                         $0.name = name; $0.topicId = id
-                    }), 0)
+                    }), version: 0)
         ]
         for (key, value) in configuration.sorted(by: { $0.key < $1.key }) {
-            records.append(Controller.configRecord(.topic, name, key, value))
+            records.append(Controller.configRecord(.topic, name: name, key: key, value: value))
         }
         if queue.isQueue { records += groupRecords(ofQueue: name) }
         records += restoring
         for (index, replicas) in zip(Int32(0)..., assignments) {
-            records.append(partitionRecord(topic: id, index, replicas, configuration))
+            records.append(partitionRecord(topic: id, index: index, replicas: replicas, configuration: configuration))
         }
         let result = CreateTopicsResponse.CreatableTopicResult {
             $0.name = name
@@ -137,12 +142,14 @@ extension Controller {
 
     private func checkName(_ name: String) throws(ApiError) {
         if let problem = TopicName.validationError(for: name) {
-            throw ApiError(.invalidTopicException, "Topic name is invalid: \(problem)")
+            throw ApiError(.invalidTopicException, message: "Topic name is invalid: \(problem)")
         }
         if name == TopicName.metadata {
-            throw ApiError(.invalidRequest, "Creation of internal topic \(name) is prohibited.")
+            throw ApiError(.invalidRequest, message: "Creation of internal topic \(name) is prohibited.")
         }
-        if image.topicIds[name] != nil { throw ApiError(.topicAlreadyExists, "Topic '\(name)' already exists.") }
+        if image.topicIds[name] != nil {
+            throw ApiError(.topicAlreadyExists, message: "Topic '\(name)' already exists.")
+        }
     }
 
     private func checkCollision(_ name: String, alsoCreated: Set<String>) throws(ApiError) {
@@ -150,47 +157,54 @@ extension Controller {
         let collides = { (other: String) in TopicName.collide(other, name) }
         let existing = image.hasTopic(like: name) ? image.topicIds.keys.filter(collides) : []
         if let other = (existing + alsoCreated.filter(collides)).min() {
-            throw ApiError(.invalidTopicException, "Topic '\(name)' collides with existing topic: \(other)")
+            throw ApiError(.invalidTopicException, message: "Topic '\(name)' collides with existing topic: \(other)")
         }
     }
 
     private mutating func replicas(
-        for topic: CreateTopicsRequest.CreatableTopic, _ queue: QueueConfiguration, _ requirements: ReplicaRequirements,
-        _ room: ReplicaRoom
+        for topic: CreateTopicsRequest.CreatableTopic, queue: QueueConfiguration, requirements: ReplicaRequirements,
+        capacity: ReplicaCapacity
     ) throws(ApiError) -> [[NodeId]] {
         if !topic.assignments.isEmpty { return try manual(topic) }
-        let usual = queue.isQueue ? 1 : Int32(clamping: node.int("num.partitions"))
-        let count = topic.numPartitions == -1 ? usual : topic.numPartitions
+        let defaultCount = queue.isQueue ? 1 : Int32(clamping: node.int("num.partitions"))
+        let count = topic.numPartitions == -1 ? defaultCount : topic.numPartitions
         let factor =
             topic.replicationFactor == -1
             ? Int16(clamping: node.int("default.replication.factor")) : topic.replicationFactor
         guard factor > 0 else {
-            throw ApiError(.invalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+            throw ApiError(
+                .invalidReplicationFactor,
+                message: "Replication factor must be larger than 0, or -1 to use the default value.")
         }
         guard count > 0 else {
-            throw ApiError(.invalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+            throw ApiError(
+                .invalidPartitions, message: "Number of partitions was set to an invalid non-positive value.")
         }
-        return try place(partitions: Int(count), factor: Int(factor), requirements, room)
+        return try place(partitions: Int(count), factor: Int(factor), requirements: requirements, capacity: capacity)
     }
 
     /// The most partitions of a topic.
-    static let partitionsPerTopicMax: Int32 = 100_000
+    static let maxPartitionsPerTopic: Int32 = 100_000
     /// The most new partitions in one request: their records are one batch.
-    package static let partitionsPerRequestMax = 10_000
+    package static let maxPartitionsPerRequest = 10_000
 
     /// Places the replicas of new partitions. `existing` has the replicas of the topic's present partitions.
     private mutating func place(
-        partitions: Int, factor: Int, existing: [[NodeId]] = [], _ requirements: ReplicaRequirements, _ room: ReplicaRoom
+        partitions: Int, factor: Int, existing: [[NodeId]] = [], requirements: ReplicaRequirements,
+        capacity: ReplicaCapacity
     ) throws(ApiError) -> [[NodeId]] {
-        // A stopped broker is expected back, so it counts like a fenced one: it gets replicas that start outside the ISR.
+        // A stopped broker is expected back, so it counts like a fenced one: it gets replicas that start outside the
+        // ISR.
         let usable = image.brokers.values.filter { !$0.isCordoned }
         let able = usable.filter(requirements.areMet)
-        if able.count < factor { try check(requirements, on: usable.map(\.id).sorted(), code: .invalidReplicationFactor) }
+        if able.count < factor {
+            try check(requirements, on: usable.map(\.id).sorted(), code: .invalidReplicationFactor)
+        }
         let candidates = able.map {
             StripedPlacement.Candidate(id: $0.id, rack: $0.rack, isFenced: !isActive($0.id))
         }
         return try withRandom { random throws(ApiError) in
-            var placement = StripedPlacement(candidates, existing: existing, room: room, using: &random)
+            var placement = StripedPlacement(candidates, existing: existing, capacity: capacity, using: &random)
             guard factor <= placement.count, placement.activeCount > 0 else {
                 let reason =
                     placement.activeCount == 0
@@ -199,7 +213,8 @@ extension Controller {
                         + " cannot be reached because only \(placement.count) broker(s) are registered or some brokers have"
                         + " all their log directories cordoned."
                 throw ApiError(
-                    .invalidReplicationFactor, "Unable to replicate the partition \(factor) time(s): \(reason)")
+                    .invalidReplicationFactor, message: "Unable to replicate the partition \(factor) time(s): \(reason)"
+                )
             }
             return (0..<partitions).map { _ in placement.next(factor: factor, using: &random) }
         }
@@ -209,19 +224,19 @@ extension Controller {
         guard topic.replicationFactor == -1 else {
             throw ApiError(
                 .invalidRequest,
-                "A manual partition assignment was specified, but replication factor was not set to -1.")
+                message: "A manual partition assignment was specified, but replication factor was not set to -1.")
         }
         guard topic.numPartitions == -1 else {
             throw ApiError(
                 .invalidRequest,
-                "A manual partition assignment was specified, but numPartitions was not set to -1.")
+                message: "A manual partition assignment was specified, but numPartitions was not set to -1.")
         }
         var byPartition: [Int32: [NodeId]] = [:]
         for assignment in topic.assignments {
             guard byPartition[assignment.partitionIndex] == nil else {
                 throw ApiError(
                     .invalidReplicaAssignment,
-                    "Found multiple manual partition assignments for partition"
+                    message: "Found multiple manual partition assignments for partition"
                         + " \(assignment.partitionIndex)")
             }
             byPartition[assignment.partitionIndex] = assignment.brokerIds.map(NodeId.init)
@@ -231,7 +246,7 @@ extension Controller {
             guard let replicas = byPartition[index] else {
                 throw ApiError(
                     .invalidReplicaAssignment,
-                    "partitions should be a consecutive 0-based integer sequence")
+                    message: "partitions should be a consecutive 0-based integer sequence")
             }
             ordered.append(replicas)
         }
@@ -240,25 +255,29 @@ extension Controller {
         return ordered
     }
 
-    /// Checks assignments by hand. `present` are brokers that have the partition already, and may keep it although they are
-    /// cordoned.
+    /// Checks assignments by hand. `present` are brokers that have the partition already, and may keep it although they
+    /// are cordoned.
     func checkManual(_ assignments: [[NodeId]], factor: Int?, present: [NodeId] = []) throws(ApiError) {
         var expected = factor
         for replicas in assignments {
             guard !replicas.isEmpty else {
-                throw ApiError(.invalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+                throw ApiError(
+                    .invalidReplicaAssignment,
+                    message: "The manual partition assignment includes an empty replica list.")
             }
             var last: NodeId?
             for id in replicas.sorted() {
                 if let reason = replicaError(on: id, isTwice: id == last, isPresent: present.contains(id)) {
-                    throw ApiError(.invalidReplicaAssignment, "The manual partition assignment includes \(reason)")
+                    throw ApiError(
+                        .invalidReplicaAssignment, message: "The manual partition assignment includes \(reason)")
                 }
                 last = id
             }
             if let expected, replicas.count != expected {
                 throw ApiError(
                     .invalidReplicaAssignment,
-                    "The manual partition assignment includes a partition with \(replicas.count) replica(s), but this is"
+                    message:
+                        "The manual partition assignment includes a partition with \(replicas.count) replica(s), but this is"
                         + " not consistent with previous partitions, which have \(expected) replica(s).")
             }
             expected = replicas.count
@@ -276,11 +295,11 @@ extension Controller {
         guard let index = assignments.firstIndex(where: { !$0.contains(where: isActive) }) else { return }
         throw ApiError(
             .invalidReplicaAssignment,
-            "All brokers specified in the manual partition assignment for partition \(first + index) are"
+            message: "All brokers specified in the manual partition assignment for partition \(first + index) are"
                 + " fenced or in controlled shutdown.")
     }
 
-    private func partitionRecord(topic: Uuid, _ index: Int32, _ replicas: [NodeId], _ configuration: [String: String])
+    private func partitionRecord(topic: Uuid, index: Int32, replicas: [NodeId], configuration: [String: String])
         -> VersionedRecord
     {
         let inSync = replicas.filter(isActive)
@@ -297,16 +316,16 @@ extension Controller {
                 return directories.count == 1 ? directories[0] : .zero
             }
         }
-        return VersionedRecord(.partition(record), image.recordVersions.partition)
+        return VersionedRecord(.partition(record), version: image.recordVersions.partition)
     }
 
-    // MARK: Growth
+    // MARK: Adding partitions
 
-    /// Decides a CreatePartitions request. `limits` has the number of replicas that a broker has files for.
+    /// Handles CreatePartitions. `limits` holds each broker's replica capacity.
     package mutating func createPartitions(
         _ request: CreatePartitionsRequest, limits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
     ) -> Decision<CreatePartitionsResponse> {
-        var room = ReplicaRoom(limits, in: image)
+        var capacity = ReplicaCapacity(limits, in: image)
         var decision = Decision(reply: CreatePartitionsResponse())
         var counts: [String: Int] = [:]
         for topic in request.topics { counts[topic.name, default: 0] += 1 }
@@ -324,9 +343,9 @@ extension Controller {
         for topic in request.topics where counts[topic.name] == 1 {
             let result: ApiError?
             do throws(ApiError) {
-                guard added <= Controller.partitionsPerRequestMax else { throw ApiError.tooManyPartitions }
-                let records = try grow(topic, room)
-                try room.reserve(for: records)
+                guard added <= Controller.maxPartitionsPerRequest else { throw ApiError.tooManyPartitions }
+                let records = try addPartitions(topic, capacity: capacity)
+                try capacity.reserve(for: records)
                 guard quota(records.count) else { throw ApiError.quotaExceeded }
                 if !request.validateOnly { decision.records += records }
                 result = nil
@@ -343,8 +362,8 @@ extension Controller {
         return decision
     }
 
-    private mutating func grow(
-        _ request: CreatePartitionsRequest.CreatePartitionsTopic, _ room: ReplicaRoom
+    private mutating func addPartitions(
+        _ request: CreatePartitionsRequest.CreatePartitionsTopic, capacity: ReplicaCapacity
     ) throws(ApiError) -> [VersionedRecord] {
         guard let topic = image.topic(named: request.name) else { throw ApiError(.unknownTopicOrPartition) }
         let before = topic.partitions.count
@@ -352,20 +371,22 @@ extension Controller {
         guard !TopicName.isInternal(topic.name) else {
             throw ApiError(
                 .invalidRequest,
-                "\(topic.name) cannot get more partitions: their number decides where each key is stored, and existing records"
+                message:
+                    "\(topic.name) cannot get more partitions: their number decides where each key is stored, and existing records"
                     + " would not be found.")
         }
         guard request.count != before else {
-            throw ApiError(.invalidPartitions, "Topic already has \(before) partition(s).")
+            throw ApiError(.invalidPartitions, message: "Topic already has \(before) partition(s).")
         }
         guard request.count > before else {
             throw ApiError(
                 .invalidPartitions,
-                "The topic \(request.name) currently has \(before) partition(s); \(request.count)"
+                message: "The topic \(request.name) currently has \(before) partition(s); \(request.count)"
                     + " would not be an increase.")
         }
-        guard request.count <= Controller.partitionsPerTopicMax else {
-            throw ApiError(.invalidPartitions, "A topic has at most \(Controller.partitionsPerTopicMax) partitions.")
+        guard request.count <= Controller.maxPartitionsPerTopic else {
+            throw ApiError(
+                .invalidPartitions, message: "A topic has at most \(Controller.maxPartitionsPerTopic) partitions.")
         }
         let queue = queue(topic.name)
         if queue.isQueue { throw Controller.tooManyPartitions(ofQueue: topic.name) }
@@ -377,7 +398,7 @@ extension Controller {
             guard assignments.count == added else {
                 throw ApiError(
                     .invalidReplicaAssignment,
-                    "Attempted to add \(added) additional partition(s), but only"
+                    message: "Attempted to add \(added) additional partition(s), but only"
                         + " \(assignments.count) assignment(s) were specified.")
             }
             try checkManual(assignments, factor: factor)
@@ -386,9 +407,11 @@ extension Controller {
         } else {
             assignments = try place(
                 partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas),
-                requirements(ofTopic: topic.name), room)
+                requirements: requirements(ofTopic: topic.name), capacity: capacity)
         }
-        let configuration = image.configuration(.topic, topic.name)
-        return zip(Int32(clamping: before)..., assignments).map { partitionRecord(topic: topic.id, $0, $1, configuration) }
+        let configuration = image.configuration(.topic, name: topic.name)
+        return zip(Int32(clamping: before)..., assignments).map {
+            partitionRecord(topic: topic.id, index: $0, replicas: $1, configuration: configuration)
+        }
     }
 }

@@ -1,11 +1,11 @@
-// Users with passwords (SCRAM): their credentials are records of the metadata. The passwords themselves never come here.
+// SCRAM credentials, stored as metadata records. The controller never receives plaintext passwords.
 
 import Basics
 package import Bytes
 import ClusterImage
 package import WireProtocol
 
-/// What is kept of a salted password.
+/// The SCRAM keys derived from a salted password.
 package struct ScramKeys: Sendable {
     package var storedKey: ByteSlice
     package var serverKey: ByteSlice
@@ -21,8 +21,8 @@ extension Controller {
     private static let scramIterations: ClosedRange<Int32> = 4096...16384
     private static let scramMechanisms: ClosedRange<Int8> = 1...2
 
-    /// Decides an AlterUserScramCredentials request. `keys` has those of each upsertion, in the same order. The users whose entries have
-    /// no error are changed.
+    /// Decides an AlterUserScramCredentials request. `keys` has those of each upsertion, in the same order. The users
+    /// whose entries have no error are changed.
     package func alterUsers(
         _ request: AlterUserScramCredentialsRequest, keys: [ScramKeys]
     ) -> Decision<AlterUserScramCredentialsResponse> {
@@ -33,25 +33,30 @@ extension Controller {
             + request.upsertions.map({ ($0.name, $0.mechanism) })
         {
             let isKnown = Controller.scramMechanisms.contains(mechanism)
-            if name.isEmpty { errors[name] = ApiError(.unacceptableCredential, "Username must not be empty") }
-            if name.utf8.count > Principal.nameMax {
+            if name.isEmpty { errors[name] = ApiError(.unacceptableCredential, message: "Username must not be empty") }
+            if name.utf8.count > Principal.maxName {
                 errors[name] = ApiError(
-                    .unacceptableCredential, "The name has \(name.utf8.count) bytes; at most \(Principal.nameMax) are allowed")
+                    .unacceptableCredential,
+                    message: "The name has \(name.utf8.count) bytes; at most \(Principal.maxName) are allowed")
             }
-            if !isKnown { errors[name] = errors[name] ?? ApiError(.unsupportedSaslMechanism, "Unknown SCRAM mechanism") }
+            if !isKnown {
+                errors[name] = errors[name] ?? ApiError(.unsupportedSaslMechanism, message: "Unknown SCRAM mechanism")
+            }
             if !seen.insert("\(mechanism) \(name)").inserted {
                 errors[name] = ApiError(
-                    .duplicateResource, "A user credential cannot be altered twice in the same request")
+                    .duplicateResource, message: "A user credential cannot be altered twice in the same request")
             }
         }
-        for deletion in request.deletions where image.scramCredential(deletion.mechanism, deletion.name) == nil {
+        for deletion in request.deletions where image.scramCredential(deletion.mechanism, user: deletion.name) == nil {
             errors[deletion.name] =
                 errors[deletion.name]
-                ?? ApiError(.resourceNotFound, "Attempt to delete a user credential that does not exist")
+                ?? ApiError(.resourceNotFound, message: "Attempt to delete a user credential that does not exist")
         }
         for upsertion in request.upsertions where !Controller.scramIterations.contains(upsertion.iterations) {
-            let reason = upsertion.iterations < Controller.scramIterations.lowerBound ? "Too few iterations" : "Too many iterations"
-            errors[upsertion.name] = errors[upsertion.name] ?? ApiError(.unacceptableCredential, reason)
+            let reason =
+                upsertion.iterations < Controller.scramIterations.lowerBound
+                ? "Too few iterations" : "Too many iterations"
+            errors[upsertion.name] = errors[upsertion.name] ?? ApiError(.unacceptableCredential, message: reason)
         }
         var records = request.deletions.filter { errors[$0.name] == nil }.map { deletion in
             VersionedRecord(
@@ -59,7 +64,7 @@ extension Controller {
                     RemoveUserScramCredentialRecord {
                         $0.name = deletion.name
                         $0.mechanism = deletion.mechanism
-                    }), 0)
+                    }), version: 0)
         }
         for (upsertion, keys) in zip(request.upsertions, keys) where errors[upsertion.name] == nil {
             records.append(
@@ -72,10 +77,12 @@ extension Controller {
                             $0.storedKey = keys.storedKey
                             $0.serverKey = keys.serverKey
                             $0.iterations = upsertion.iterations
-                        }), 0))
+                        }), version: 0))
         }
         var listed: Set<String> = []
-        let names = (request.deletions.map(\.name) + request.upsertions.map(\.name)).filter { listed.insert($0).inserted }
+        let names = (request.deletions.map(\.name) + request.upsertions.map(\.name)).filter {
+            listed.insert($0).inserted
+        }
         var decision = Decision(records: records, reply: AlterUserScramCredentialsResponse())
         let sizeError = decision.sizeError()
         if sizeError != nil { decision.records = [] }

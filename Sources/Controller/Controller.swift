@@ -1,8 +1,10 @@
-// The decisions of the active controller: each request becomes metadata records and a response. A decision is based on all
-// records in the log, committed or not. The state changes only when the records of a decision are replayed, and the response
-// leaves when they are committed.
+// The active controller's state machine. It turns each request into a `Decision`: metadata records plus a response.
+// Decisions are based on the whole log, including uncommitted records. The metadata changes only when records are
+// replayed, and the response is sent once they commit. A decision's records form one atomic batch.
 //
-// The records of a decision are one batch: all of them take effect, or none.
+// The controller does no I/O. `MetadataDriver` runs it on the quorum's event loop, appends its records, and reloads its
+// image after a log truncation. If leadership is lost, pending decisions fail with NOT_CONTROLLER, although the next
+// leader may still commit them.
 
 package import Basics
 package import ClusterImage
@@ -19,12 +21,14 @@ package struct Decision<Reply: Sendable>: Sendable {
         self.reply = reply
     }
 
-    /// The error of a request that would write too many records: they are one batch, which is encoded, written and replayed at once.
-    func sizeError(countMax: Int = 10_000) -> ApiError? {
-        guard records.count > countMax else { return nil }
+    /// The error of a request that would write too many records: they are one batch, which is encoded, written and
+    /// replayed at once.
+    func sizeError(maxCount: Int = 10_000) -> ApiError? {
+        guard records.count > maxCount else { return nil }
         return ApiError(
             .policyViolation,
-            "Unable to perform excessively large batch operation: it has \(records.count) changes, and at most \(countMax) are"
+            message:
+                "Unable to perform excessively large batch operation: it has \(records.count) changes, and at most \(maxCount) are"
                 + " allowed. Send them in several requests.")
     }
 }
@@ -34,14 +38,14 @@ struct ApiError: Error, Sendable {
     var code: ErrorCode
     var message: String?
 
-    init(_ code: ErrorCode, _ message: String? = nil) {
+    init(_ code: ErrorCode, message: String? = nil) {
         self.code = code
         self.message = message
     }
 
     static let tooManyPartitions = ApiError(
-        .policyViolation, "Excessively large number of partitions per request.")
-    static let quotaExceeded = ApiError(.throttlingQuotaExceeded, ErrorCode.throttlingQuotaExceeded.message)
+        .policyViolation, message: "Excessively large number of partitions per request.")
+    static let quotaExceeded = ApiError(.throttlingQuotaExceeded, message: ErrorCode.throttlingQuotaExceeded.message)
 }
 
 /// Counts partitions that a client creates or deletes, and returns whether it may do so now (KIP-599).
@@ -52,7 +56,7 @@ package struct Controller: Sendable {
     /// The metadata image of all records in the log.
     package private(set) var image: ClusterImage
     package let node: NodeConfiguration
-    /// What the cluster does not have yet; no record has it.
+    /// Features that some nodes do not support yet. Not stored in the metadata log.
     package var featureGaps = FeatureGaps()
     private var randomState: SeededRandom
 
@@ -84,13 +88,14 @@ package struct Controller: Sendable {
 
     /// Decides an AllocateProducerIds request. Returns the first id of the block. `hasProducerIds` must be true.
     package func allocateProducerIds(for broker: NodeId, epoch: Int64) -> Decision<Int64> {
-        let least = image.configuration(.broker, "")[TieringConfiguration.firstProducerKey].flatMap(wholeNumber) ?? 0
+        let least =
+            image.configuration(.broker, name: "")[TieringConfiguration.firstProducerKey].flatMap(parseInteger) ?? 0
         let first = max(image.nextProducerId, Int64(least))
         let record = ProducerIdsRecord {
             $0.brokerId = broker.rawValue
             $0.brokerEpoch = epoch
             $0.nextProducerId = first + Controller.producerIdBlockSize
         }
-        return Decision(records: [VersionedRecord(.producerIds(record), 0)], reply: first)
+        return Decision(records: [VersionedRecord(.producerIds(record), version: 0)], reply: first)
     }
 }

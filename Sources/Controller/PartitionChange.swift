@@ -1,10 +1,10 @@
-// A change of one partition. The controller sets what it wants to change; the record also has the election, the eligible leader
-// replicas (KIP-966) and the end of a reassignment (KIP-455) that follow from it.
+// A change of one partition. The controller sets what it wants to change; the record also has the election, the
+// eligible leader replicas (KIP-966) and the end of a reassignment (KIP-455) that follow from it.
 //
-// Rules: the leader is in the ISR or, if that is empty, an eligible leader replica. If there is none, the last known leader can
-// lead. Any other replica leads only by an unclean election; then it is the only member of the ISR and recovers (KIP-704). No
-// replica is both in the ISR and eligible, and there are eligible replicas only while the ISR is smaller than
-// `min.insync.replicas`.
+// Rules: the leader is in the ISR or, if that is empty, an eligible leader replica. If there is none, the last known
+// leader can lead. Any other replica leads only by an unclean election; then it is the only member of the ISR and
+// recovers (KIP-704). No replica is both in the ISR and eligible, and there are eligible replicas only while the ISR is
+// smaller than `min.insync.replicas`.
 
 package import Basics
 import ClusterImage
@@ -47,12 +47,12 @@ package struct PartitionChange: Sendable {
     }
 
     /// Returns the record for partition `index` of `topic`; nil if nothing changes.
-    func record(_ topic: Uuid, _ index: Int32) -> PartitionChangeRecord? {
+    func record(_ topic: Uuid, index: Int32) -> PartitionChangeRecord? {
         var change = self
-        return change.build(topic, index)
+        return change.build(topic, index: index)
     }
 
-    private mutating func build(_ topic: Uuid, _ index: Int32) -> PartitionChangeRecord? {
+    private mutating func build(_ topic: Uuid, index: Int32) -> PartitionChangeRecord? {
         var record = PartitionChangeRecord()
         record.topicId = topic
         record.partitionId = index
@@ -64,7 +64,7 @@ package struct PartitionChange: Sendable {
         if record.isr == nil, !inSync.isEmpty || cluster.hasEligibleLeaders, inSync != before.inSync {
             record.isr = inSync.map(\.rawValue)
         }
-        beginEpochOfShrink(&record)
+        bumpEpochOnIsrShrink(&record)
         recordLastKnownLeader(&record)
         recordAssignment(&record)
         if !isUnclean, isRecovering != before.isRecovering { record.leaderRecoveryState = isRecovering ? 1 : 0 }
@@ -77,8 +77,9 @@ package struct PartitionChange: Sendable {
 
     // MARK: Steps
 
-    /// Completes the reassignment if all new replicas are in sync. A replica that it does not concern may be away for long. But a
-    /// reassignment that takes more replicas than it adds waits for all that stay: else few could be left in sync.
+    /// Completes the reassignment once all added replicas are in sync, without waiting for unaffected replicas, which
+    /// may be down for a long time. If the replication factor shrinks, waits for all remaining replicas so that the ISR
+    /// does not become too small.
     private mutating func completeReassignment() {
         guard !removing.isEmpty || !adding.isEmpty else { return }
         let staying = replicas.filter { !removing.contains($0) }
@@ -91,10 +92,14 @@ package struct PartitionChange: Sendable {
         adding = []
     }
 
-    /// Replicas that leave an ISR smaller than `min.insync.replicas` become eligible leaders: nothing is committed without them.
+    /// Replicas that leave an ISR smaller than `min.insync.replicas` become eligible leaders: nothing is committed
+    /// without them.
     private mutating func findEligible() {
         guard cluster.hasEligibleLeaders else { return }
-        guard inSync.count < cluster.minimumInSync else { return eligible = [] }
+        guard inSync.count < cluster.minimumInSync else {
+            eligible = []
+            return
+        }
         eligible = Set(eligible).union(before.inSync)
             .filter { !inSync.contains($0) && !uncleanlyStopped.contains($0) && replicas.contains($0) }.sorted()
     }
@@ -142,7 +147,7 @@ package struct PartitionChange: Sendable {
     }
 
     /// Before 3.6 a broker ignores a smaller ISR without a new leader epoch (KAFKA-15021).
-    private func beginEpochOfShrink(_ record: inout PartitionChangeRecord) {
+    private func bumpEpochOnIsrShrink(_ record: inout PartitionChangeRecord) {
         guard cluster.epochRisesWithShrink, record.leader == PartitionImage.unchangedLeader, let ids = record.isr else {
             return
         }
@@ -158,7 +163,8 @@ package struct PartitionChange: Sendable {
     private func recordLastKnownLeader(_ record: inout PartitionChangeRecord) {
         guard cluster.hasEligibleLeaders else { return }
         if let ids = record.isr, ids.isEmpty {
-            // A partition that has no leader already keeps its last known leader, or else gets the last member of the ISR.
+            // A partition that has no leader already keeps its last known leader, or else gets the last member of the
+            // ISR.
             let isKnown = !before.lastKnownEligible.isEmpty || before.inSync.count != 1
             let last = before.leader != .none ? before.leader : isKnown ? .none : before.inSync[0]
             if last != .none, before.lastKnownEligible != [last] { record.lastKnownElr = [last.rawValue] }
@@ -170,10 +176,10 @@ package struct PartitionChange: Sendable {
 
     private func recordAssignment(_ record: inout PartitionChangeRecord) {
         if cluster.hasDirectories {
-            let folders = replicas.map { id in
+            let replicaDirectories = replicas.map { id in
                 directories[id] ?? before.recordedDirectory(of: id) ?? cluster.defaultDirectory(id)
             }
-            if folders != before.directories { record.directories = folders }
+            if replicaDirectories != before.directories { record.directories = replicaDirectories }
         }
         if replicas != before.replicas { record.replicas = replicas.map(\.rawValue) }
         if removing != before.removing { record.removingReplicas = removing.map(\.rawValue) }

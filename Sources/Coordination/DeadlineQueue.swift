@@ -1,13 +1,14 @@
-// Deadlines by key, at most one for each. To postpone one is cheap, since each heartbeat postpones the deadline of its member.
+// Deadlines by key, at most one for each. To postpone one is cheap, since each heartbeat postpones the deadline of its
+// member.
 //
-// Rule: deadlines are returned in the order of their times, then in the order in which they were set, never in the order of a
-// hash. `earliest` is never later than the earliest deadline. It may be earlier: a postponed deadline keeps its old place in the
-// heap until its old time comes.
+// Deadlines are returned in the order of their times, then in the order in which they were set, never in the order of a
+// hash. `earliest` is never later than the earliest deadline. It may be earlier: a postponed deadline keeps its old
+// place in the heap until its old time comes.
 
 public import Basics
 
-/// A queue of deadlines. Cancelled ones stay in the heap until they reach its top or are too many. Like the other generic types
-/// of this module, it is usable from inline: other modules compile their own specialized copies.
+/// A queue of deadlines. Cancelled ones stay in the heap until they reach its top or are too many. Like the other
+/// generic types of this module, it is usable from inline: other modules compile their own specialized copies.
 @usableFromInline
 package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline
@@ -59,7 +60,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
 
     /// Sets the deadline of `key` and replaces an older one; nil cancels it.
     @inlinable
-    package mutating func set(_ key: Key, _ instant: Instant?) {
+    package mutating func set(_ key: Key, instant: Instant?) {
         guard let instant else {
             guard current.removeValue(forKey: key) != nil else { return }
             return dropStale()
@@ -78,11 +79,13 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     /// Postpones the deadline of `key`, if it has one before `instant`.
     @inlinable
     package mutating func postpone(_ key: Key, until instant: Instant) {
-        if let known = current.index(forKey: key), current.values[known].instant < instant { set(key, instant) }
+        if let known = current.index(forKey: key), current.values[known].instant < instant {
+            set(key, instant: instant)
+        }
     }
 
-    /// Whether a deadline has passed. If none has, the postponed ones get their real places in the heap, so that `earliest` is
-    /// exact.
+    /// Whether a deadline has passed. If none has, the postponed ones get their real places in the heap, so that
+    /// `earliest` is exact.
     @inlinable
     package mutating func isDue(_ now: Instant) -> Bool {
         guard let earliest, earliest <= now else { return false }

@@ -1,9 +1,10 @@
-// The coordinator of one partition at run time: a core, the batches to append, and the responses that wait for them.
+// Runs the coordinator of one partition: its state machine (the core), the batches to append, and the responses that
+// wait for them.
 //
-// Rule: a response is sent when all records of earlier decisions are committed, also the response to a read or an error: it may
-// depend on any of them, unless the core says that it does not. The records of all decisions between two calls of `takeBatches`
-// share a batch (group commit), unless it would be too large. The records of one part of a decision stay together, up to
-// `partBytesMax`. Batches are appended in order and committed in order. `CoordinatorCore` says what a failed append means.
+// A response is sent only after all earlier records are committed. That includes reads and errors, which may depend on
+// those records, unless the core marks the result as immediate. All records between two `takeBatches` calls share a
+// batch (group commit), size permitting. Each atomic part of a result stays in one batch, up to `maxPartBytes`. Batches
+// are appended and committed in order. See `CoordinatorCore` for failed appends.
 
 public import Basics
 public import Records
@@ -64,7 +65,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     package var isActive = false
     /// The size at which a batch is closed.
     @usableFromInline
-    package var batchBytesMax: Int
+    package var maxBatchBytes: Int
     @usableFromInline
     var ready: [CoordinatorBatch] = []
     @usableFromInline
@@ -85,9 +86,9 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
 
     /// A coordinator that has yet to read its log.
     @inlinable
-    package init(_ core: Core, batchBytesMax: Int) {
+    package init(_ core: Core, maxBatchBytes: Int) {
         self.core = core
-        self.batchBytesMax = batchBytesMax
+        self.maxBatchBytes = maxBatchBytes
     }
 
     // MARK: Loading
@@ -95,49 +96,49 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Applies a record of the log. `producerId` is set if it belongs to a transaction.
     @inlinable
     package mutating func load(
-        _ record: Core.Record, ofTransaction producerId: Int64?, at offset: Offset = .zero, _ moment: Moment
+        _ record: Core.Record, ofTransaction producerId: Int64?, at offset: Offset = .zero, moment: Moment
     ) {
         if let producerId {
-            core.replay(record, ofTransaction: producerId, moment)
+            core.replay(record, ofTransaction: producerId, moment: moment)
         } else {
-            core.replay(record, moment)
+            core.replay(record, moment: moment)
         }
         core.loaded(record, at: offset)
     }
 
     /// Handles the end of a transaction, from the log or from its coordinator.
     @inlinable
-    package mutating func endTransaction(of producerId: Int64, isCommitted: Bool, _ moment: Moment) {
-        core.endTransaction(of: producerId, isCommitted: isCommitted, moment)
+    package mutating func endTransaction(of producerId: Int64, isCommitted: Bool, moment: Moment) {
+        core.endTransaction(of: producerId, isCommitted: isCommitted, moment: moment)
     }
 
     /// The log is read to its end, and all its records are committed.
     @inlinable
     package mutating func loaded(_ moment: Moment) -> [AddressedReply] {
         isActive = true
-        return process(core.loaded(moment), moment)
+        return process(core.loaded(moment), moment: moment)
     }
 
     // MARK: Steps
 
-    /// Lets the core decide a request. Returns the responses to send at once; they may be for other requests, too.
+    /// Lets the core decide a request. Returns the responses to send immediately; they may be for other requests, too.
     @inlinable
     package mutating func request(
-        _ request: RequestNumber, _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record>
+        _ request: RequestNumber, moment: Moment, decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
         precondition(isActive, "the log is read before the first request")
         let isNew = waiting.insert(request).inserted
         precondition(isNew, "each request has its own number")
-        return process(decide(&core), moment)
+        return process(decide(&core), moment: moment)
     }
 
     /// Lets the core make a decision without a request.
     @inlinable
     package mutating func step(
-        _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record>
+        _ moment: Moment, decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
         guard isActive else { return [] }
-        return process(decide(&core), moment)
+        return process(decide(&core), moment: moment)
     }
 
     /// What the owner has to do next.
@@ -146,7 +147,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         /// Whether there are records to append.
         @usableFromInline
         package var hasRecords: Bool
-        /// When `tick` is next to be called; nil if never.
+        /// The next time to call `tick`; nil if no timeout is pending.
         @usableFromInline
         package var nextDeadline: Instant?
         /// When the oldest waiting response was decided.
@@ -161,7 +162,8 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         }
     }
 
-    /// This method is mutating although it changes nothing: otherwise a class with a coordinator would copy it at each request.
+    /// This method is mutating although it changes nothing: otherwise a class with a coordinator would copy it at each
+    /// request.
     @inlinable
     package mutating func pendingWork() -> PendingWork {
         PendingWork(
@@ -169,11 +171,11 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
             waitsSince: pendingReplies.first?.since)
     }
 
-    /// Handles all timeouts until now.
+    /// Handles all expired timeouts.
     @inlinable
     package mutating func tick(_ moment: Moment) -> [AddressedReply] {
         guard isActive, let due = core.nextDeadline, due <= moment.now else { return [] }
-        return process(core.tick(moment), moment)
+        return process(core.tick(moment), moment: moment)
     }
 
     /// The request `request` needs no response any more.
@@ -185,21 +187,21 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     }
 
     @inlinable
-    mutating func process(_ result: CoordinatorResult<Core.Record>, _ moment: Moment) -> [AddressedReply] {
+    mutating func process(_ result: CoordinatorResult<Core.Record>, moment: Moment) -> [AddressedReply] {
         add(result)
         // The last batch with records: a decision depends on no later one.
         let number = open.isEmpty ? openNumber - 1 : openNumber
-        var free: [AddressedReply] = []
+        var sendable: [AddressedReply] = []
         for reply in result.replies where waiting.contains(reply.request) {
             assert(!pendingReplies.contains { $0.reply.request == reply.request }, "a request gets one response")
             if result.isImmediate || number <= committed {
                 waiting.remove(reply.request)
-                free.append(reply)
+                sendable.append(reply)
             } else {
                 pendingReplies.append(PendingReply(number: number, since: moment.now, reply: reply))
             }
         }
-        return free
+        return sendable
     }
 
     /// Adds the records of a decision to the open batch, part by part.
@@ -228,19 +230,21 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Adds one part. If it does not fit, it begins the next batch, whatever its size.
     @inlinable
     mutating func add(_ part: ArraySlice<Core.Record>) {
-        var (start, size) = (open.count, 0)
+        var start = open.count
+        var size = 0
         for record in part {
             let plain = record.plain
             let bytes = 80 + (plain.key?.count ?? 0) + (plain.value?.count ?? 0)
             // Every log has a limit for the size of a batch.
-            if size + bytes > PartitionCoordinator.partBytesMax, open.count > start {
+            if size + bytes > PartitionCoordinator.maxPartBytes, open.count > start {
                 closeBatch()
-                (start, size) = (0, 0)
+                start = 0
+                size = 0
             }
             open.append(plain)
             size += bytes
         }
-        if start > 0, openBytes + size > batchBytesMax {
+        if start > 0, openBytes + size > maxBatchBytes {
             let moved = Array(open[start...])
             open.removeSubrange(start...)
             closeBatch()
@@ -251,7 +255,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
 
     /// The size from which on a part is split over several batches.
     @inlinable
-    static var partBytesMax: Int { 64 << 20 }
+    static var maxPartBytes: Int { 64 << 20 }
 
     @inlinable
     mutating func closeBatch() {
@@ -281,17 +285,17 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         core.committed(upTo: committed)
         let count = pendingReplies.prefix { $0.number <= committed }.count
         guard count > 0 else { return [] }
-        let free = pendingReplies.prefix(count).map { $0.reply }
+        let sendable = pendingReplies.prefix(count).map { $0.reply }
         pendingReplies.removeFirst(count)
-        for reply in free {
+        for reply in sendable {
             let isFirst = waiting.remove(reply.request) != nil
             precondition(isFirst, "a request gets one response")
         }
-        return free
+        return sendable
     }
 
-    /// Drops the responses that have waited for their batch since `limit` or longer, and returns their requests. The records may
-    /// still be committed.
+    /// Drops the responses that have waited for their batch since `limit` or longer, and returns their requests. The
+    /// records may still be committed.
     @inlinable
     package mutating func removeOverdue(waitingSince limit: Instant) -> [RequestNumber] {
         let count = pendingReplies.prefix { $0.since <= limit }.count

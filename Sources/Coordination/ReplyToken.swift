@@ -1,4 +1,5 @@
-// How a reply finds its request. A decision gets a token that takes replies of one type only, so that the one who has asked gets that type.
+// Matches coordinator replies to requests. A token accepts only one reply type, so the caller always receives the type
+// that it expects.
 
 /// Identifies a request until its reply is sent. Numbers are ordered like the requests.
 @usableFromInline
@@ -27,7 +28,10 @@ package struct AddressedReply: Sendable {
     package let request: RequestNumber
     package let content: any Sendable
 
-    package init<Reply>(_ token: ReplyToken<Reply>, _ reply: Reply) { (request, content) = (token.request, reply) }
+    package init<Reply>(_ token: ReplyToken<Reply>, reply: Reply) {
+        request = token.request
+        content = reply
+    }
 
     /// Returns the reply with the type of the token that it was made for.
     package func value<Reply>(as type: Reply.Type = Reply.self) -> Reply {

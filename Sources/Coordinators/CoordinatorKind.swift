@@ -1,4 +1,5 @@
-// What differs between the coordinators of groups, of transactions and of share states, and what one asks any of them.
+// The parameters that distinguish group, transaction and share coordinators, and the request type that all of them
+// accept.
 
 import Basics
 import ClusterImage
@@ -16,7 +17,7 @@ package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     /// Compression of the batches in the log.
     let compression: CompressionType
     /// Returns the maximum size of a batch.
-    let batchBytesMax: @Sendable (ClusterView) -> Int
+    let maxBatchBytes: @Sendable (ClusterView) -> Int
     /// Time that a reply waits for its records to be committed.
     let commitTimeout: Duration
     let makeCore: @Sendable (ClusterView) -> Core
@@ -24,12 +25,16 @@ package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
     let updateView: @Sendable (inout Core, ClusterView, Moment) -> CoordinatorResult<Core.Record>
 
     package init(
-        topic: CoordinatorTopic, compression: CompressionType, batchBytesMax: @escaping @Sendable (ClusterView) -> Int,
+        topic: CoordinatorTopic, compression: CompressionType, maxBatchBytes: @escaping @Sendable (ClusterView) -> Int,
         commitTimeout: Duration, makeCore: @escaping @Sendable (ClusterView) -> Core,
         updateView: @escaping @Sendable (inout Core, ClusterView, Moment) -> CoordinatorResult<Core.Record>
     ) {
-        (self.topic, self.compression, self.commitTimeout) = (topic, compression, commitTimeout)
-        (self.batchBytesMax, self.makeCore, self.updateView) = (batchBytesMax, makeCore, updateView)
+        self.topic = topic
+        self.compression = compression
+        self.commitTimeout = commitTimeout
+        self.maxBatchBytes = maxBatchBytes
+        self.makeCore = makeCore
+        self.updateView = updateView
     }
 }
 
@@ -39,16 +44,19 @@ package struct CoordinatorTerm: Hashable, Sendable {
     var epoch: LeaderEpoch
 }
 
-/// A request to a coordinator: what its core shall decide, and what follows in the loop that has asked.
-package struct Question<Core: CoordinatorCore> {
-    package typealias Decide<Reply: Sendable> = @Sendable (inout Core, ReplyToken<Reply>, Moment) -> CoordinatorResult<Core.Record>
+/// A request to a coordinator: a handler to run on its state machine, and a completion to run on the caller's event
+/// loop.
+package struct CoordinatorOperation<Core: CoordinatorCore> {
+    package typealias Decide<Reply: Sendable> =
+        @Sendable (inout Core, ReplyToken<Reply>, Moment) -> CoordinatorResult<Core.Record>
 
     let decide: @Sendable (inout Core, RequestNumber, Moment) -> CoordinatorResult<Core.Record>
     let completion: (Result<AddressedReply, CoordinatorError>) -> Void
 
-    package init<Reply>(_ decide: @escaping Decide<Reply>, then: @escaping (Result<Reply, CoordinatorError>) -> Void) {
+    package init<Reply>(_ decide: @escaping Decide<Reply>, onReply: @escaping (Result<Reply, CoordinatorError>) -> Void)
+    {
         self.decide = { decide(&$0, ReplyToken($1), $2) }
-        completion = { then($0.map { $0.value() }) }
+        completion = { onReply($0.map { $0.value() }) }
     }
 }
 
@@ -79,7 +87,7 @@ extension CoordinatorTopic {
     }
 
     /// Creates the topic if it does not exist, then calls `completion`, whatever the result.
-    package func createIfMissing(_ context: LoopContext, then completion: @escaping () -> Void) {
+    package func createIfMissing(_ context: LoopContext, completion: @escaping () -> Void) {
         guard context.view.topic(name) == nil else { return completion() }
         let request = creation(context.node.configuration, brokers: context.view.image.brokers.count)
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { result in
@@ -87,8 +95,8 @@ extension CoordinatorTopic {
                 created.errorCode != .none, created.errorCode != .topicAlreadyExists
             {
                 context.logger.error(
-                    "coordinator", "cannot create a topic that coordinators need",
-                    [("topic", name), ("code", "\(created.errorCode)"), ("reason", created.errorMessage ?? "")])
+                    "coordinator", message: "cannot create a topic that coordinators need",
+                    fields: [("topic", name), ("code", "\(created.errorCode)"), ("reason", created.errorMessage ?? "")])
             }
             completion()
         }

@@ -1,9 +1,9 @@
-// Reads the log of a coordinator's partition in pieces, on the pool. The loop replays each piece before the next one is read,
-// so that loading takes little memory and does not delay other work of the loop.
+// Reads a coordinator partition's log in chunks on the thread pool. The event loop replays each chunk before the next
+// is read, so loading uses little memory and does not stall the loop.
 //
-// Control batches end transactions, so records of transactions come with their producer id. A record that cannot be decoded is
-// skipped and logged, as is the rest of a batch that cannot be read, since one record must not make all groups unavailable. A
-// wrong checksum ends the loading with an error.
+// Control batches end transactions, so records of transactions come with their producer id. A record that cannot be
+// decoded is skipped and logged, as is the rest of a batch that cannot be read, since one record must not make all
+// groups unavailable. A wrong checksum ends the loading with an error.
 
 import Basics
 import Bytes
@@ -18,12 +18,12 @@ enum LoadedRecord<Record: CoordinatorRecord>: Sendable {
     case end(transaction: Int64, isCommitted: Bool)
 }
 
-/// A position in the log from which the next piece is read.
+/// A cursor from which the next chunk is read.
 struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
-    /// Bytes of batches after which a piece ends.
-    private static var pieceBytes: Int { 512 << 10 }
+    /// The target size of a chunk.
+    private static var chunkBytes: Int { 512 << 10 }
     /// Bytes that one batch may have after decompression.
-    private static var expansionMax: Int { 64 << 20 }
+    private static var maxExpansion: Int { 64 << 20 }
 
     private let log: PartitionLog
     private let topic: String
@@ -44,17 +44,17 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
 
     var isAtEnd: Bool { segment >= view.segments.count }
 
-    /// Reads the next piece. May block.
+    /// Reads the next chunk. May block.
     mutating func next(_ logger: Logger) throws(StorageError) -> [LoadedRecord<Record>] {
-        var piece: [LoadedRecord<Record>] = []
+        var chunk: [LoadedRecord<Record>] = []
         var bytes = 0
-        while bytes < CoordinatorLoader.pieceBytes, !isAtEnd {
+        while bytes < CoordinatorLoader.chunkBytes, !isAtEnd {
             let file = try view.segments[segment].file()
             var scanner = SegmentScanner(file, from: position, offset: nextOffset, fileSize: view.size(of: segment))
-            while bytes < CoordinatorLoader.pieceBytes, let batch = try scanner.next() {
+            while bytes < CoordinatorLoader.chunkBytes, let batch = try scanner.next() {
                 bytes += batch.bytes.count
                 nextOffset = batch.header.nextOffset
-                decodeBatch(batch, &piece, logger)
+                decodeBatch(batch, chunk: &chunk, logger: logger)
             }
             position = scanner.position
             if let cause = scanner.cause {
@@ -65,44 +65,44 @@ struct CoordinatorLoader<Record: CoordinatorRecord>: Sendable {
                 position = 0
             }
         }
-        return piece
+        return chunk
     }
 
-    private func decodeBatch(_ batch: RecordBatch, _ piece: inout [LoadedRecord<Record>], _ logger: Logger) {
+    private func decodeBatch(_ batch: RecordBatch, chunk: inout [LoadedRecord<Record>], logger: Logger) {
         let header = batch.header
         if header.isControl {
             guard let marker = TransactionMarker(batch) else { return }
-            return piece.append(.end(transaction: header.producerId, isCommitted: marker.isCommit))
+            return chunk.append(.end(transaction: header.producerId, isCommitted: marker.isCommit))
         }
         let producerId = header.isTransactional ? header.producerId : nil
         do {
-            var reader = try RecordReader(batch, expansionLimit: CoordinatorLoader.expansionMax)
+            var reader = try RecordReader(batch, expansionLimit: CoordinatorLoader.maxExpansion)
             while let record = try reader.next() {
                 guard let key = record.key else {
-                    logProblem("it has no key", record.offset, logger)
+                    logProblem("it has no key", offset: record.offset, logger: logger)
                     continue
                 }
-                decode(key, record.value, record.offset, logger).map {
-                    piece.append(.record($0, at: record.offset, transaction: producerId))
+                decode(key, value: record.value, offset: record.offset, logger: logger).map {
+                    chunk.append(.record($0, at: record.offset, transaction: producerId))
                 }
             }
         } catch {
-            logProblem("the rest of its batch cannot be decoded: \(error)", header.baseOffset, logger)
+            logProblem("the rest of its batch cannot be decoded: \(error)", offset: header.baseOffset, logger: logger)
         }
     }
 
-    private func decode(_ key: ByteSlice, _ value: ByteSlice?, _ offset: Offset, _ logger: Logger) -> Record? {
+    private func decode(_ key: ByteSlice, value: ByteSlice?, offset: Offset, logger: Logger) -> Record? {
         do throws(DecodeError) {
             return try Record(key: key, value: value)
         } catch {
-            logProblem(error.description, offset, logger)
+            logProblem(error.description, offset: offset, logger: logger)
             return nil
         }
     }
 
-    private func logProblem(_ reason: String, _ offset: Offset, _ logger: Logger) {
+    private func logProblem(_ reason: String, offset: Offset, logger: Logger) {
         logger.error(
-            "coordinator", "skipped a record of a coordinator: it cannot be read",
-            [("partition", "\(log.partition)"), ("offset", "\(offset)"), ("reason", reason)])
+            "coordinator", message: "skipped a record of a coordinator: it cannot be read",
+            fields: [("partition", "\(log.partition)"), ("offset", "\(offset)"), ("reason", reason)])
     }
 }

@@ -1,5 +1,5 @@
-// The way of a commit of offsets, for any protocol: the coordinator of the group decides on partitions that exist, and the others get
-// their errors here.
+// The protocol-independent offset commit path. Existing partitions go to the group coordinator; unknown ones are
+// rejected here.
 
 import Basics
 import ClusterImage
@@ -8,42 +8,45 @@ package import Replicas
 package import WireProtocol
 
 extension GroupCoordinators {
-    /// Commits offsets, then calls `then` in this loop. With `transaction` they count when that is committed.
+    /// Commits offsets and completes on this loop. With `transaction`, they take effect only when it commits.
     package func commit(
-        _ parts: CommitParts, in transaction: OffsetTransaction? = nil, by client: GroupClient, within delay: Duration,
-        then: @escaping ([OffsetCommit.Topic]) -> Void
+        _ parts: ResolvedOffsetCommit, in transaction: OffsetTransaction? = nil, by client: GroupClient,
+        within delay: Duration,
+        completion: @escaping ([OffsetCommit.Topic]) -> Void
     ) {
-        guard !parts.isEmpty else { return then(parts.result([])) }
-        ask(parts.known.groupId, within: delay) { [commit = parts.known] core, token, moment in
-            core.commitOffsets(commit, in: transaction, client, token, moment)
-        } then: { outcome in
+        guard !parts.isEmpty else { return completion(parts.result([])) }
+        submit(parts.known.groupId, within: delay) { [commit = parts.known] core, token, moment in
+            core.commitOffsets(commit, in: transaction, client: client, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
-            case .success(let decided): then(parts.result(decided))
-            case .failure(let error): then(parts.refused(error.code))
+            case .success(let decided): completion(parts.result(decided))
+            case .failure(let error): completion(parts.refused(error.code))
             }
         }
     }
 }
 
-/// A commit in two parts: what the coordinator decides, and the errors of partitions that do not exist.
-package struct CommitParts {
+/// An offset commit, split into existing partitions and errors for unknown ones.
+package struct ResolvedOffsetCommit {
     /// The commit for existing partitions. Its topics have names.
     fileprivate var known: OffsetCommit
     private var unknown: [OffsetCommit.Topic] = []
     private let usesIds: Bool
 
-    /// `usesIds`: `commit` names topics by id.
-    package init(_ commit: OffsetCommit, usesIds: Bool, _ view: ClusterView) {
-        (known, self.usesIds) = (commit, usesIds)
+    /// `usesIds`: `commit` names topics by ID.
+    package init(_ commit: OffsetCommit, usesIds: Bool, view: ClusterView) {
+        known = commit
+        self.usesIds = usesIds
         known.topics = []
-        for topic in commit.topics { add(topic, usesIds ? view.topic(topic.id) : view.topic(topic.name)) }
+        for topic in commit.topics { add(topic, view: usesIds ? view.topic(topic.id) : view.topic(topic.name)) }
     }
 
     /// Whether the coordinator has nothing to decide.
     package var isEmpty: Bool { known.topics.isEmpty }
 
-    private mutating func add(_ topic: OffsetCommit.Topic, _ view: TopicView?) {
-        var (existing, missing) = (topic, topic)
+    private mutating func add(_ topic: OffsetCommit.Topic, view: TopicView?) {
+        var existing = topic
+        var missing = topic
         existing.name = view?.name ?? topic.name
         if topic.partitions.contains(where: { view?.image.partitions[$0.index] == nil }) {
             existing.partitions.removeAll { view?.image.partitions[$0.index] == nil }

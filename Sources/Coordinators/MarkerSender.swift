@@ -1,9 +1,11 @@
-// Brings the end of a transaction to all its partitions: each gets a marker from its leader. The leaders of many transactions are asked
-// together, one request at a time for each broker.
+// Sends transaction markers to partition leaders. Markers of many transactions are batched, with one request in flight
+// per broker.
 //
-// A marker is sent until its partition has it or is deleted. The coordinator of a new epoch sends all markers again. One that
-// reads its log again in the same epoch continues with the markers that are left: another marker for the same transaction could
-// arrive when the producer has begun its next one, and end that, too. Owner: the loop of the coordinator.
+// A marker is retried until it is written or its partition is deleted. A coordinator in a new epoch resends all
+// markers. A coordinator that reloads within the same epoch sends only the remaining ones, because a duplicate marker
+// could arrive after the producer has begun its next transaction and end that one too.
+//
+// Owner: the coordinator's event loop.
 
 import Basics
 import Channel
@@ -17,13 +19,14 @@ import Transactions
 import WireProtocol
 
 /// A transaction whose markers are being written.
-final class MarkedTransaction {
+final class PendingMarkers {
     let end: TransactionMarkers
     let term: CoordinatorTerm
     var remaining: Set<TopicPartition>
 
-    init(_ end: TransactionMarkers, _ term: CoordinatorTerm) {
-        (self.end, self.term) = (end, term)
+    init(_ end: TransactionMarkers, term: CoordinatorTerm) {
+        self.end = end
+        self.term = term
         remaining = Set(end.partitions)
     }
 }
@@ -31,12 +34,12 @@ final class MarkedTransaction {
 /// The markers that wait to be sent, by the broker that leads their partitions.
 final class MarkerSender {
     struct Entry {
-        let transaction: MarkedTransaction
+        let transaction: PendingMarkers
         let partition: TopicPartition
     }
 
-    /// Partitions that one request names.
-    private static let requestMax = 5000
+    /// The maximum number of partitions per request.
+    private static let maxPartitionsPerRequest = 5000
     /// Time before a marker is sent again.
     private static let backoff = Backoff(fixed: .milliseconds(50))
 
@@ -46,29 +49,31 @@ final class MarkerSender {
     private var queues: [NodeId: [Entry]] = [:]
     /// Brokers with a request in flight.
     private var busy: Set<NodeId> = []
-    /// The transactions with partitions that have no marker yet, by transactional id.
-    private var unfinished: [String: MarkedTransaction] = [:]
+    /// The transactions with partitions that have no marker yet, by transactional ID.
+    private var unfinished: [String: PendingMarkers] = [:]
 
-    init(_ context: LoopContext, _ transactions: CoordinatorDriver<TransactionCoordinator>, _ writer: MarkerWriter) {
-        (self.context, self.transactions, self.writer) = (context, transactions, writer)
+    init(_ context: LoopContext, transactions: CoordinatorDriver<TransactionCoordinator>, writer: MarkerWriter) {
+        self.context = context
+        self.transactions = transactions
+        self.writer = writer
     }
 
     /// Sends the markers of a transaction, unless this coordinator sends them already.
-    func begin(_ end: TransactionMarkers, _ term: CoordinatorTerm) {
+    func begin(_ end: TransactionMarkers, term: CoordinatorTerm) {
         if let known = unfinished[end.transactionalId], known.term == term { return }
-        let transaction = MarkedTransaction(end, term)
+        let transaction = PendingMarkers(end, term: term)
         unfinished[end.transactionalId] = transaction
-        route(transaction, transaction.remaining)
+        route(transaction, partitions: transaction.remaining)
     }
 
     /// Nothing more is sent for `transaction`.
-    private func forget(_ transaction: MarkedTransaction) {
+    private func forget(_ transaction: PendingMarkers) {
         let id = transaction.end.transactionalId
         if unfinished[id] === transaction { unfinished[id] = nil }
     }
 
-    /// Queues markers for the present leaders of `partitions`.
-    private func route(_ transaction: MarkedTransaction, _ partitions: Set<TopicPartition>) {
+    /// Queues markers for the current leaders of `partitions`.
+    private func route(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
         guard transactions.leads(transaction.term) else { return forget(transaction) }
         var leaders: Set<NodeId> = []
         var leaderless: Set<TopicPartition> = []
@@ -86,34 +91,42 @@ final class MarkerSender {
             leaders.insert(found.leader)
         }
         finishIfComplete(transaction)
-        retry(transaction, leaderless)
+        retry(transaction, partitions: leaderless)
         for leader in leaders.sorted() { sendMarkers(to: leader) }
     }
 
-    private func retry(_ transaction: MarkedTransaction, _ partitions: Set<TopicPartition>) {
+    private func retry(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
         guard !partitions.isEmpty else { return }
         _ = context.loop.schedule(at: context.loop.now + MarkerSender.backoff.delay) { [weak self] in
-            self?.route(transaction, partitions)
+            self?.route(transaction, partitions: partitions)
         }
     }
 
-    private func finishIfComplete(_ transaction: MarkedTransaction) {
-        // In a later epoch of this coordinator other markers are on their way.
+    private func finishIfComplete(_ transaction: PendingMarkers) {
+        // If the epoch has changed, the new coordinator is sending its own markers.
         guard transaction.remaining.isEmpty, transactions.leads(transaction.term) else { return }
         forget(transaction)
         let end = transaction.end
-        let question = Question<TransactionCoordinator>({ $0.markersWritten(end, $1, $2) }, then: { _ in })
-        transactions.ask(partition: transaction.term.partition, question)
+        let operation = CoordinatorOperation<TransactionCoordinator>(
+            { $0.markersWritten(end, token: $1, moment: $2) }, onReply: { _ in })
+        transactions.submit(partition: transaction.term.partition, operation: operation)
     }
 
     /// Sends the next request to `leader`, unless one is in flight.
     private func sendMarkers(to leader: NodeId) {
         guard !busy.contains(leader), let waiting = queues.removeValue(forKey: leader) else { return }
-        if waiting.count > MarkerSender.requestMax { queues[leader] = Array(waiting[MarkerSender.requestMax...]) }
-        let entries = waiting.prefix(MarkerSender.requestMax).filter { transactions.leads($0.transaction.term) }
+        if waiting.count > MarkerSender.maxPartitionsPerRequest {
+            queues[leader] = Array(waiting[MarkerSender.maxPartitionsPerRequest...])
+        }
+        let entries = waiting.prefix(MarkerSender.maxPartitionsPerRequest).filter {
+            transactions.leads($0.transaction.term)
+        }
         guard !entries.isEmpty else { return sendMarkers(to: leader) }
         busy.insert(leader)
-        context.peers.ask(leader, WriteTxnMarkersRequest(entries), .transactions, timeout: .seconds(30), here: writer.write) {
+        context.peers.send(
+            leader, request: WriteTxnMarkersRequest(entries), lane: .transactions, timeout: .seconds(30),
+            here: writer.write
+        ) {
             self.busy.remove(leader)
             self.handle($0, to: entries)
             self.sendMarkers(to: leader)
@@ -130,32 +143,36 @@ final class MarkerSender {
                 }
             }
         }
-        var again: [ObjectIdentifier: (transaction: MarkedTransaction, partitions: Set<TopicPartition>)] = [:]
-        var touched: [ObjectIdentifier: MarkedTransaction] = [:]
+        var retries: [ObjectIdentifier: (transaction: PendingMarkers, partitions: Set<TopicPartition>)] = [:]
+        var touched: [ObjectIdentifier: PendingMarkers] = [:]
         for entry in entries {
             let transaction = entry.transaction
             let code = results[transaction.end.producerId]?[entry.partition]
             switch code {
-            // A partition that takes no markers took no records of the transaction either.
+            // A partition that does not support markers cannot have accepted transactional records either.
             case .some(.none), .unsupportedForMessageFormat, .unsupportedVersion:
                 transaction.remaining.remove(entry.partition)
                 touched[ObjectIdentifier(transaction)] = transaction
             case .invalidProducerEpoch, .transactionCoordinatorFenced:
-                // A newer coordinator is at work: it ends the transaction.
+                // A newer coordinator has taken over and will complete the transaction.
                 forget(transaction)
                 context.logger.warning(
-                    "coordinator", "a partition refused the end of a transaction",
-                    [
+                    "coordinator", message: "a partition refused the end of a transaction",
+                    fields: [
                         ("transactionalId", transaction.end.transactionalId), ("partition", "\(entry.partition)"),
                         ("code", "\(code ?? .none)"),
                     ], atMostEvery: .seconds(10))
-            default: again[ObjectIdentifier(transaction), default: (transaction, [])].partitions.insert(entry.partition)
+            default:
+                retries[ObjectIdentifier(transaction), default: (transaction, [])].partitions.insert(entry.partition)
             }
         }
-        for transaction in touched.values.sorted(by: { $0.end.producerId < $1.end.producerId }) { finishIfComplete(transaction) }
-        for (transaction, partitions) in again.values.sorted(by: { $0.transaction.end.producerId < $1.transaction.end.producerId })
-        {
-            retry(transaction, partitions)
+        for transaction in touched.values.sorted(by: { $0.end.producerId < $1.end.producerId }) {
+            finishIfComplete(transaction)
+        }
+        for (transaction, partitions) in retries.values.sorted(by: {
+            $0.transaction.end.producerId < $1.transaction.end.producerId
+        }) {
+            retry(transaction, partitions: partitions)
         }
     }
 }

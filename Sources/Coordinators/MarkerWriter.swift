@@ -1,5 +1,5 @@
-// Writes the end of transactions to the partitions that this node leads. Offsets of groups have their coordinator, which must
-// know of the end before the response leaves.
+// Writes transaction markers to partitions that this node leads. Markers for `__consumer_offsets` go through the group
+// coordinator, which must apply them before the response is sent.
 
 import Basics
 import ClusterImage
@@ -24,19 +24,20 @@ private final class MarkerResults {
     /// Runs when all results are there. It cancels the timer of the request.
     var onCompletion: () -> Void = {}
 
-    init(_ request: WriteTxnMarkersRequest, _ completion: @escaping (WriteTxnMarkersResponse) -> Void) {
+    init(_ request: WriteTxnMarkersRequest, completion: @escaping (WriteTxnMarkersResponse) -> Void) {
         self.completion = completion
         response.markers = request.markers.map { .init(refusing: $0, .requestTimedOut) }
         remaining += request.markers.lazy.flatMap(\.topics).reduce(0) { $0 + $1.partitionIndexes.count }
     }
 
-    func set(_ marker: Int, _ topic: Int, _ partition: Int, _ code: ErrorCode) {
+    func set(_ marker: Int, topic: Int, partition: Int, code: ErrorCode) {
         guard remaining > 0 else { return }
         response.markers[marker].topics[topic].partitions[partition].errorCode = code
         finishOne()
     }
 
-    /// Counts a result. One more call follows when all writes have begun, so that the request cannot finish before that.
+    /// Counts a result. One more call follows when all writes have begun, so that the request cannot finish before
+    /// that.
     func finishOne() {
         remaining -= 1
         guard remaining == 0 else { return }
@@ -44,7 +45,7 @@ private final class MarkerResults {
         completion(response)
     }
 
-    /// Responds with what is there. What comes later is ignored.
+    /// Responds with the results so far. Later results are ignored.
     func timeOut() {
         guard remaining > 0 else { return }
         remaining = 0
@@ -59,27 +60,32 @@ package struct MarkerWriter {
     private var loop: any EventLoop { context.loop }
     private var node: NodeContext { context.node }
 
-    /// Writes markers to partitions that this node leads. Partitions that take too long have REQUEST_TIMED_OUT in the response.
-    package func write(_ request: WriteTxnMarkersRequest, _ completion: @escaping (WriteTxnMarkersResponse) -> Void) {
-        let results = MarkerResults(request, completion)
+    /// Writes markers to partitions that this node leads. Partitions that take too long have REQUEST_TIMED_OUT in the
+    /// response.
+    package func write(_ request: WriteTxnMarkersRequest, completion: @escaping (WriteTxnMarkersResponse) -> Void) {
+        let results = MarkerResults(request, completion: completion)
         let timer = loop.schedule(at: loop.now + .milliseconds(Int64(node.configuration.int("request.timeout.ms")))) {
             results.timeOut()
         }
         results.onCompletion = { [loop] in loop.cancel(timer) }
-        for (first, marker) in request.markers.enumerated() {
+        for (markerIndex, marker) in request.markers.enumerated() {
             let ending = TransactionEnding(
                 producerId: marker.producerId, epoch: marker.producerEpoch, isCommitted: marker.transactionResult,
                 coordinatorEpoch: marker.coordinatorEpoch, version: Int16(clamping: marker.transactionVersion))
-            for (second, topic) in marker.topics.enumerated() {
-                for (third, index) in topic.partitionIndexes.enumerated() {
-                    write(ending, to: TopicPartition(topic.name, index)) { results.set(first, second, third, $0) }
+            for (topicIndex, topic) in marker.topics.enumerated() {
+                for (partitionPosition, index) in topic.partitionIndexes.enumerated() {
+                    write(ending, to: TopicPartition(topic.name, index)) {
+                        results.set(markerIndex, topic: topicIndex, partition: partitionPosition, code: $0)
+                    }
                 }
             }
         }
         results.finishOne()
     }
 
-    private func write(_ ending: TransactionEnding, to partition: TopicPartition, _ completion: @escaping (ErrorCode) -> Void) {
+    private func write(
+        _ ending: TransactionEnding, to partition: TopicPartition, completion: @escaping (ErrorCode) -> Void
+    ) {
         let replica: Partition
         do throws(PartitionError) {
             replica = try context.replica(partition.partition, of: context.view.topic(partition.topic))
@@ -87,7 +93,7 @@ package struct MarkerWriter {
             return completion(error.code)
         }
         guard partition.topic != CoordinatorTopic.groups.name else {
-            return write(ending, toOffsets: partition.partition, completion)
+            return write(ending, toOffsets: partition.partition, completion: completion)
         }
         let back = Confined(completion, to: loop)
         let batch = RecordBatch(ending, at: node.wallClock)
@@ -99,26 +105,30 @@ package struct MarkerWriter {
             }, on: loop)
     }
 
-    /// The coordinator of the groups in a partition of offsets is the only one who writes there.
-    private func write(_ ending: TransactionEnding, toOffsets partition: Int32, _ completion: @escaping (ErrorCode) -> Void) {
+    /// Writes through the group coordinator, the only writer of a `__consumer_offsets` partition.
+    private func write(
+        _ ending: TransactionEnding, toOffsets partition: Int32, completion: @escaping (ErrorCode) -> Void
+    ) {
         let time = node.wallClock
-        groups.visit(
+        groups.runOnOwner(
             partition,
-            { owner, finish in
-                // A coordinator has to read its log again after a rejected append, so the log is asked before.
-                let verdict = try? owner.activeLog(partition).verdict(
+            work: { owner, finish in
+                // Dry-run the append, because a rejected append forces the coordinator to reload its log.
+                let decision = try? owner.activeLog(partition).verdict(
                     on: RecordBatch(ending, at: time), from: .marker(version: ending.version))
-                switch verdict {
+                switch decision {
                 case .append:
-                    let question = Question<GroupCoordinator>({ $0.endTransaction(ending, $1, $2) }) { outcome in
-                        // Coordinators of transactions expect no error of groups.
+                    let operation = CoordinatorOperation<GroupCoordinator>({
+                        $0.endTransaction(ending, token: $1, moment: $2)
+                    }) { outcome in
+                        // Transaction coordinators do not expect group coordinator error codes.
                         if case .success = outcome { finish(.none) } else { finish(.notLeaderOrFollower) }
                     }
-                    owner.ask(partition: partition, question)
+                    owner.submit(partition: partition, operation: operation)
                 case .fencedCoordinator: finish(.transactionCoordinatorFenced)
                 case nil: finish(.notLeaderOrFollower)
                 default: finish(.invalidProducerEpoch)
                 }
-            }, then: completion)
+            }, completion: completion)
     }
 }

@@ -1,13 +1,16 @@
-// The first records that are due, of many more than fit into memory.
+// A bounded in-memory index of the earliest-due records in a delay log, which may hold far more than fit in memory.
 
-/// The order in which records appear: by their time, and then as they have come.
+/// The release order: by due time, then by arrival.
 package struct DueKey: Hashable, Comparable, Sendable {
     /// Milliseconds since 1970.
     package var due: Int64
-    /// In the waiting log.
+    /// The offset in the delay log.
     package var offset: Int64
 
-    package init(due: Int64, offset: Int64) { (self.due, self.offset) = (due, offset) }
+    package init(due: Int64, offset: Int64) {
+        self.due = due
+        self.offset = offset
+    }
 
     static let first = DueKey(due: .min, offset: .min)
     static let last = DueKey(due: .max, offset: .max)
@@ -17,37 +20,45 @@ package struct DueKey: Hashable, Comparable, Sendable {
     }
 }
 
-/// A record in a waiting log.
+/// The location of a record in a delay log.
 package struct DueEntry: Hashable, Sendable {
     package var key: DueKey
-    /// Where it is in its batch, and its bytes.
+    /// The byte position within the batch.
     var position: Int32
     package var size: Int32
 
-    package init(key: DueKey, position: Int32, size: Int32) { (self.key, self.position, self.size) = (key, position, size) }
+    package init(key: DueKey, position: Int32, size: Int32) {
+        self.key = key
+        self.position = position
+        self.size = size
+    }
 }
 
-/// Invariant: of the entries that were offered, it has all up to `horizon` that were not removed, and no other.
+/// Invariant: contains exactly the offered entries up to `horizon` that have not been removed.
 package struct DueWindow: Sendable {
     /// A binary heap.
     private(set) var entries: [DueEntry] = []
     private(set) var horizon: DueKey
-    /// It has at most one and a half times as many entries.
+    /// The window is trimmed when it exceeds 1.5 times this.
     var capacity: Int
 
-    init(horizon: DueKey = .last, capacity: Int) { (self.horizon, self.capacity) = (horizon, max(1, capacity)) }
+    init(horizon: DueKey = .last, capacity: Int) {
+        self.horizon = horizon
+        self.capacity = max(1, capacity)
+    }
 
     package var count: Int { entries.count }
     var first: DueEntry? { entries.first }
     /// Whether no entry was left out.
-    var isWhole: Bool { horizon == .last }
+    var isComplete: Bool { horizon == .last }
 
     package mutating func offer(_ entry: DueEntry) {
         guard entry.key <= horizon else { return }
         var index = entries.count
         entries.append(entry)
         while index > 0, case let parent = (index - 1) / 2, entry.key < entries[parent].key {
-            (entries[index], index) = (entries[parent], parent)
+            entries[index] = entries[parent]
+            index = parent
         }
         entries[index] = entry
         if entries.count > capacity + capacity / 2 { trim() }
@@ -55,12 +66,16 @@ package struct DueWindow: Sendable {
 
     mutating func removeFirst() {
         let moved = entries.removeLast()
-        guard !entries.isEmpty else { return entries = [] }
+        guard !entries.isEmpty else {
+            entries = []
+            return
+        }
         var index = 0
         while case var child = 2 * index + 1, child < entries.count {
             if child + 1 < entries.count, entries[child + 1].key < entries[child].key { child += 1 }
             guard entries[child].key < moved.key else { break }
-            (entries[index], index) = (entries[child], child)
+            entries[index] = entries[child]
+            index = child
         }
         entries[index] = moved
     }
@@ -77,9 +92,10 @@ package struct DueWindow: Sendable {
         horizon = entries[capacity - 1].key
     }
 
-    /// Takes the entries of `parts`, which together were offered all that lie behind the horizon.
+    /// Advances the horizon using `parts`, which together must have been offered every entry beyond it.
     mutating func extend(by parts: [DueWindow], without isGone: (DueEntry) -> Bool) {
-        let (before, next) = (horizon, parts.map(\.horizon).min() ?? horizon)
+        let before = horizon
+        let next = parts.map(\.horizon).min() ?? horizon
         guard next > before else { return }
         horizon = next
         for part in parts { for entry in part.entries where entry.key > before && !isGone(entry) { offer(entry) } }

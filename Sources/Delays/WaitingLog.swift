@@ -1,8 +1,8 @@
-// The leader of one partition of a topic for delayed records. It is the only writer of the log, and has one write in flight at a time: all
-// that comes meanwhile shares the next one. `WaitingState` changes when a write is decided; senders and targets hear of it when it is
-// committed. After a failed write the state is read from the log again.
+// The leader of a delay log: one partition of the internal topic that holds the records due on one day. It is the log's
+// only writer and keeps one write in flight, batching later work into the next. `DelayLogState` is updated when a write
+// is built; senders and targets are notified when it commits. After a failed write the state is reloaded from the log.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Bytes
@@ -14,73 +14,82 @@ import Records
 import Replication
 import Synchronization
 
-final class WaitingLog {
-    /// Bytes of parcels that wait for the next write; a larger parcel waits alone.
-    private static let intakeMax = 16 << 20
-    /// Milliseconds before its day from which on a log has records in memory.
-    private static let lead: Int64 = 60_000
-    /// Milliseconds after its day until which a log takes parcels, and from which on its topic may go. Between both, clocks may differ.
-    private static let lastParcel = DueDay.overdueMax * 3 / 2
-    static let retirement = DueDay.overdueMax * 2
+final class DelayLogLeader {
+    /// No more batches are accepted once this many bytes are queued for the next write.
+    private static let maxIntakeBytes = 16 << 20
+    /// Milliseconds before its day at which a log starts indexing records in memory.
+    private static let preloadMilliseconds: Int64 = 60_000
+    /// Milliseconds after its day until which a log accepts batches. Its topic can be deleted after
+    /// `retirementMilliseconds`; the gap allows for clock skew.
+    private static let acceptGraceMilliseconds = DueDay.maxOverdue * 3 / 2
+    static let retirementMilliseconds = DueDay.maxOverdue * 2
 
     let replica: Partition
     let day: DueDay
     unowned let delays: LoopDelays
     /// Meaningless unless `isLoaded`.
-    var state = WaitingState()
+    var state = DelayLogState()
     private(set) var isLoaded = false
     private var epoch: LeaderEpoch?
-    /// Rises when the state is dropped. What was begun for a former state has no effect.
+    /// Incremented when the state is dropped, which invalidates pending callbacks.
     private(set) var generation = 0
     private var isLoading = false
     private var isWriting = false
     private var isSearching = false
-    private var willStep = false
+    private var isStepScheduled = false
     private var isClosed = false
     private var timer: (token: TimerToken, deadline: Instant)?
-    private var intake: [(parcel: Parcel, then: (DelayReply) -> Void)] = []
-    /// What needs the state, when all of it is committed. Each gets false if the state is dropped before.
-    private var questions: [(Bool) -> Void] = []
-    /// What returns the notes of a cancellation, and then learns whether they are committed.
-    var cancellations: [(notes: () -> [WaitingNote], then: (Bool) -> Void)] = []
-    lazy var releases = Releases(self)
+    private var intake: [(parcel: DelayedBatch, then: (DelayReply) -> Void)] = []
+    /// Callbacks waiting for fully committed state. They get false if it is dropped first.
+    private var pendingQueries: [(Bool) -> Void] = []
+    /// Pending cancellations: a closure that builds the control records, and one that learns whether they committed.
+    var cancellations: [(notes: () -> [DelayControlRecord], then: (Bool) -> Void)] = []
+    lazy var releases = ReleaseScheduler(self)
 
-    init(_ replica: Partition, _ day: DueDay, _ delays: LoopDelays) {
-        (self.replica, self.day, self.delays) = (replica, day, delays)
+    init(_ replica: Partition, day: DueDay, delays: LoopDelays) {
+        self.replica = replica
+        self.day = day
+        self.delays = delays
     }
 
     var context: LoopContext { delays.context }
-    private var isNear: Bool { context.node.wallClock.milliseconds >= day.start.milliseconds - WaitingLog.lead }
-    /// Whether nothing waits, and nothing can come any more.
+    private var isDueSoon: Bool {
+        context.node.wallClock.milliseconds >= day.start.milliseconds - DelayLogLeader.preloadMilliseconds
+    }
+    /// Whether no records are pending and no more can arrive.
     var isRetired: Bool {
         isLoaded && !isWriting && replica.leaderEpoch == epoch && state.isDone
-            && delays.time.milliseconds >= day.end.milliseconds + WaitingLog.retirement
+            && delays.time.milliseconds >= day.end.milliseconds + DelayLogLeader.retirementMilliseconds
     }
 
-    func take(_ parcel: Parcel, then: @escaping (DelayReply) -> Void) {
-        guard delays.time.milliseconds < day.end.milliseconds + WaitingLog.lastParcel else { return then(.refused) }
-        guard intake.count < 10_000, intake.reduce(0, { $0 + $1.parcel.records.bytes.count }) < WaitingLog.intakeMax else {
-            return then(.again)
+    func enqueue(_ delayedBatch: DelayedBatch, completion: @escaping (DelayReply) -> Void) {
+        guard delays.time.milliseconds < day.end.milliseconds + DelayLogLeader.acceptGraceMilliseconds else {
+            return completion(.refused)
         }
-        intake.append((parcel, then))
+        guard intake.count < 10_000,
+            intake.reduce(0, { $0 + $1.parcel.records.bytes.count }) < DelayLogLeader.maxIntakeBytes
+        else {
+            return completion(.retry)
+        }
+        intake.append((delayedBatch, completion))
         wake()
     }
 
-    /// Calls `question` when all of the state is committed; with false if that does not come within twenty seconds.
-    func whenReady(_ question: @escaping (Bool) -> Void) {
-        guard !isClosed, questions.count < 100 else { return question(false) }
-        var waiter: ((Bool) -> Void)? = question
+    /// Calls back once the state is fully committed, or with false after 20 seconds.
+    func whenReady(_ query: @escaping (Bool) -> Void) {
+        guard !isClosed, pendingQueries.count < 100 else { return query(false) }
+        var waiter: ((Bool) -> Void)? = query
         let timer = context.loop.schedule(at: context.loop.now + .seconds(20)) { waiter.take()?(false) }
-        questions.append { [loop = context.loop] isReady in
-            guard let question = waiter.take() else { return }
+        pendingQueries.append { [loop = context.loop] isReady in
+            guard let query = waiter.take() else { return }
             loop.cancel(timer)
-            question(isReady)
+            query(isReady)
         }
         wake()
     }
 
     /// Whether the role of the replica has changed since the last step.
-    var isBehindLeadership: Bool { replica.leaderEpoch != epoch }
+    var hasLeadershipChanged: Bool { replica.leaderEpoch != epoch }
 
     func close() {
         isClosed = true
@@ -89,10 +98,10 @@ final class WaitingLog {
 
     // MARK: Steps
 
-    /// Has `step` run at the end of this turn of the loop.
+    /// Schedules `step` for the end of this event-loop iteration.
     func wake() {
-        guard !willStep, !isClosed else { return }
-        willStep = true
+        guard !isStepScheduled, !isClosed else { return }
+        isStepScheduled = true
         context.loop.runNext { self.step() }
     }
 
@@ -108,22 +117,26 @@ final class WaitingLog {
     }
 
     /// Runs `action` after `delay`, unless the state is dropped by then.
-    func after(_ delay: Duration, _ action: @escaping () -> Void) {
+    func after(_ delay: Duration, action: @escaping () -> Void) {
         _ = context.loop.schedule(at: context.loop.now + delay) { [weak self, generation] in
             if self?.generation == generation { action() }
         }
     }
 
     private func step() {
-        willStep = false
+        isStepScheduled = false
         guard !isClosed, !isWriting else { return }
         let leader = replica.leader
         if leader == nil || (epoch != nil && leader?.epoch != epoch) { dropState() }
         epoch = leader?.epoch
         guard let leader else { return }
         guard isLoaded else { return load() }
-        for question in exchange(&questions, with: []) { question(true) }
-        if isNear { search() } else if state.waitingCount > 0 { wake(after: .milliseconds(WaitingLog.lead / 2)) }
+        for query in exchange(&pendingQueries, with: []) { query(true) }
+        if isDueSoon {
+            search()
+        } else if state.pendingCount > 0 {
+            wake(after: .milliseconds(DelayLogLeader.preloadMilliseconds / 2))
+        }
         guard leader.hasEnoughInSync else {
             refuseWrites()
             return wake(after: .milliseconds(200))
@@ -132,40 +145,43 @@ final class WaitingLog {
     }
 
     private func refuseWrites() {
-        for (_, then) in exchange(&intake, with: []) { then(.again) }
-        for (_, then) in exchange(&cancellations, with: []) { then(false) }
+        for (_, completion) in exchange(&intake, with: []) { completion(.retry) }
+        for (_, completion) in exchange(&cancellations, with: []) { completion(false) }
     }
 
     private func dropState() {
-        (state, releases, generation) = (WaitingState(), Releases(self), generation + 1)
-        (isLoaded, isLoading, isSearching) = (false, false, false)
+        (state, releases, generation) = (DelayLogState(), ReleaseScheduler(self), generation + 1)
+        isLoaded = false
+        isLoading = false
+        isSearching = false
         if let timer = timer.take() { context.loop.cancel(timer.token) }
         refuseWrites()
-        for question in exchange(&questions, with: []) { question(false) }
+        for query in exchange(&pendingQueries, with: []) { query(false) }
     }
 
     // MARK: Reading
 
-    /// Does a reading on the pool. `then` gets nil if it has failed, or if the state was dropped meanwhile.
-    func read<Work: Reading>(_ work: Work, then: @escaping (Work?) -> Void) {
+    /// Runs a scan on the thread pool. The result is nil if it failed or the state was dropped meanwhile.
+    func read<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
         let finish = Confined(
             { [self, generation] (result: Result<Work, LogReadError>) in
-                guard generation == self.generation else { return then(nil) }
+                guard generation == self.generation else { return completion(nil) }
                 if case .failure(let error) = result, replica.leaderEpoch == epoch {
                     context.logger.warning(
-                        "log", "cannot read delayed records; they wait until this node or another leader can",
-                        [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(30))
+                        "log", message: "cannot read delayed records; they wait until this node or another leader can",
+                        fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(30))
                 }
-                then(try? result.get())
+                completion(try? result.get())
             }, to: context.loop)
-        ReadingRun(work, replica, epoch, context.node.environment.pool, finish).advance()
+        LogScanTask(work, replica: replica, epoch: epoch, pool: context.node.environment.pool, finish: finish).advance()
     }
 
-    /// What a former leader has written counts only when it is committed.
+    /// Loads the state once everything that previous leaders wrote is committed.
     private func load() {
         guard !isLoading else { return }
         isLoading = true
-        let (end, generation) = (replica.log.endOffset, generation)
+        let end = replica.log.endOffset
+        let generation = generation
         let retry = { [self] in
             guard generation == self.generation else { return }
             isLoading = false
@@ -176,10 +192,11 @@ final class WaitingLog {
             if replica.watch(above: committed, notify: { woken.confinement.post { woken.value() } }) == nil { retry() }
             return
         }
-        read(Loading(end: end)) { [self] loaded in
+        read(StateLoadScan(end: end)) { [self] loaded in
             guard generation == self.generation else { return }
-            guard let loaded else { return after(.seconds(5), retry) }
-            (state, isLoaded) = (loaded.state, true)
+            guard let loaded else { return after(.seconds(5), action: retry) }
+            state = loaded.state
+            isLoaded = true
             state.retireProducerIds()
             releases.send(state.targets.filter { $1.release != nil }.keys.sorted())
             retry()
@@ -191,14 +208,14 @@ final class WaitingLog {
         state.limitWindows()
         guard case let wanted = state.beginSearch(), !wanted.isEmpty else { return }
         isSearching = true
-        read(Search(wanted, in: state)) { [self, generation] search in
+        read(DueRecordSearch(wanted, in: state)) { [self, generation] search in
             guard generation == self.generation else { return }
             let finish = { [self] in
                 isSearching = false
                 wake()
             }
-            guard let search else { return after(.seconds(5), finish) }
-            state.finishSearch(search.wanted)
+            guard let search else { return after(.seconds(5), action: finish) }
+            state.finishSearch(search.queries)
             finish()
         }
     }
@@ -207,36 +224,39 @@ final class WaitingLog {
 
     private func write() {
         let time = context.node.wallClock
-        let (cancelled, parcels) = (exchange(&cancellations, with: []), exchange(&intake, with: []))
+        let cancelled = exchange(&cancellations, with: [])
+        let delayedBatches = exchange(&intake, with: [])
         var batches = cancelled.compactMap { cancellation in
-            let notes = cancellation.notes()
-            return notes.isEmpty ? nil : state.write(notes, at: time)
+            let controlRecords = cancellation.notes()
+            return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
         }
-        let (notes, released) = releases.decide(hasWrite: !batches.isEmpty || !parcels.isEmpty)
-        if !notes.isEmpty { batches.append(state.write(notes, at: time)) }
-        for (parcel, _) in parcels {
-            releases.chooseClock(for: parcel)
-            if let batch = state.take(parcel, isNear: isNear) { batches.append(batch) }
+        let (controlRecords, released) = releases.decide(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)
+        if !controlRecords.isEmpty { batches.append(state.write(controlRecords, at: time)) }
+        for (delayedBatch, _) in delayedBatches {
+            releases.chooseClock(for: delayedBatch)
+            if let batch = state.add(delayedBatch, isDueSoon: isDueSoon) { batches.append(batch) }
         }
         append(batches) { [self] isCommitted in
-            for (_, then) in parcels { then(isCommitted ? .done : .unknown) }
-            for (_, then) in cancelled { then(isCommitted) }
+            for (_, completion) in delayedBatches { completion(isCommitted ? .done : .unknown) }
+            for (_, completion) in cancelled { completion(isCommitted) }
             if isCommitted, !isClosed { releases.send(released) }
         }
     }
 
-    private func append(_ batches: [RecordBatch], then: @escaping (Bool) -> Void) {
-        guard !batches.isEmpty else { return then(true) }
-        var (remaining, isCommitted) = (batches.count, true)
+    private func append(_ batches: [RecordBatch], completion: @escaping (Bool) -> Void) {
+        guard !batches.isEmpty else { return completion(true) }
+        var remaining = batches.count
+        var isCommitted = true
         let finish = Confined(
-            { [self] (isInPlace: Bool) in
-                (remaining, isCommitted) = (remaining - 1, isCommitted && isInPlace)
+            { [self] (isAtExpectedOffset: Bool) in
+                remaining -= 1
+                isCommitted = isCommitted && isAtExpectedOffset
                 guard remaining == 0 else { return }
                 isWriting = false
-                then(isCommitted)
+                completion(isCommitted)
                 guard !isCommitted else { return wake() }
                 dropState()
-                // A full disk would refuse the next write, too.
+                // Back off, because a full disk would also fail the next write.
                 isLoading = true
                 after(.milliseconds(200)) { [self] in
                     isLoading = false
@@ -249,16 +269,16 @@ final class WaitingLog {
             let expected = batch.header.baseOffset
             let request = AppendRequest(batch, acks: -1, from: .trusted) { progress in
                 guard case .done(let result) = progress else { return }
-                let isInPlace = if case .appended(expected, _) = result { true } else { false }
-                finish.confinement.post { finish.value(isInPlace) }
+                let isAtExpectedOffset = if case .appended(expected, _) = result { true } else { false }
+                finish.confinement.post { finish.value(isAtExpectedOffset) }
             }
             replica.append(request, on: context.loop)
         }
     }
 }
 
-/// A reading on the pool. It ends early when the leader epoch does.
-private final class ReadingRun<Work: Reading>: Sendable {
+/// Drives a scan on the thread pool. It fails if the leader epoch changes.
+private final class LogScanTask<Work: LogScan>: Sendable {
     private let work: Mutex<Work?>
     private let replica: Partition
     private let epoch: LeaderEpoch?
@@ -266,21 +286,24 @@ private final class ReadingRun<Work: Reading>: Sendable {
     private let finish: Confined<(Result<Work, LogReadError>) -> Void>
 
     init(
-        _ work: Work, _ replica: Partition, _ epoch: LeaderEpoch?, _ pool: any Pool,
-        _ finish: Confined<(Result<Work, LogReadError>) -> Void>
+        _ work: Work, replica: Partition, epoch: LeaderEpoch?, pool: any Pool,
+        finish: Confined<(Result<Work, LogReadError>) -> Void>
     ) {
         self.work = Mutex(work)
-        (self.replica, self.epoch, self.pool, self.finish) = (replica, epoch, pool, finish)
+        self.replica = replica
+        self.epoch = epoch
+        self.pool = pool
+        self.finish = finish
     }
 
     func advance() {
         pool.run { [self] in
-            guard let result = readPiece() else { return advance() }
+            guard let result = runStep() else { return advance() }
             finish.confinement.post { [finish] in finish.value(result) }
         }
     }
 
-    private func readPiece() -> Result<Work, LogReadError>? {
+    private func runStep() -> Result<Work, LogReadError>? {
         guard var taken = work.withLock({ $0.take() }) else { preconditionFailure("one piece is read at a time") }
         do throws(LogReadError) {
             let isLast = try taken.advance(in: replica.log)

@@ -1,32 +1,36 @@
-// What a waiting log has beside its delayed records. A note is the value of a record without a key. `Docs/data-files.md` has the layout.
+// The control records of a delay log. Each is the value of a record without a key; see `Docs/data-files.md` for the
+// layout.
 //
-// A batch is either a parcel: its label, and then its records with the time at which each is due as timestamp. Or it has only other notes.
+// A delayed batch has a header control record, followed by the delayed records with their due times as timestamps.
+// Every other batch holds only control records.
 
 import Basics
 package import Bytes
 package import Operations
 package import Records
 
-/// Records that lie next to each other in one batch.
+/// Adjacent records in one batch.
 package struct RecordSpan: Hashable, Sendable {
     package var offset: Int64
     var position: Int32
     package var size: Int32
 }
 
-/// Due records that go to their target as one batch. The log has this note before the target gets them, so that every later leader sends the
-/// same records with the same producer id and sequence number, and the target takes them once.
+/// Due records that are sent to their target as one batch. The release is logged first, so any later leader resends the
+/// same records with the same producer ID and sequence number, and the target deduplicates them.
 package struct Release: Hashable, Sendable {
     var producerId: Int64
     var sequence: Int32
     var count: Int32 = 0
     var firstDue: Int64
-    /// No record of the target up to this one waits any more.
+    /// None of the target's records up to this key is pending anymore.
     var last = DueKey.first
     package var spans: [RecordSpan] = []
 
     package init(producerId: Int64, sequence: Int32, firstDue: Int64) {
-        (self.producerId, self.sequence, self.firstDue) = (producerId, sequence, firstDue)
+        self.producerId = producerId
+        self.sequence = sequence
+        self.firstDue = firstDue
     }
 
     var byteCount: Int { spans.reduce(0) { $0 + Int($1.size) } }
@@ -37,35 +41,36 @@ package struct Release: Hashable, Sendable {
         } else {
             spans.append(RecordSpan(offset: entry.key.offset, position: entry.position, size: entry.size))
         }
-        (count, last) = (count + 1, entry.key)
+        count += 1
+        last = entry.key
     }
 }
 
-/// What a parcel says of itself.
-package struct ParcelLabel: Hashable, Sendable {
-    var knownAt: Offset
-    /// Negative for a sender that does not number its parcels.
+/// The first record of a delayed batch.
+package struct DelayedBatchHeader: Hashable, Sendable {
+    var metadataOffset: Offset
+    /// Negative for a non-idempotent sender.
     var producerId: Int64
     var epoch: Int16
     var sequence: Int32
     var count: Int32
-    var dues: ClosedRange<Int64>
+    var dueRange: ClosedRange<Int64>
 }
 
-package struct WaitingNote: Hashable, Sendable {
+package struct DelayControlRecord: Hashable, Sendable {
     package enum Content: Hashable, Sendable {
-        case label(ParcelLabel)
+        case delayHeader(DelayedBatchHeader)
         case release(Release)
-        /// The target has the last release.
+        /// The target has stored the last release.
         case arrived
-        /// These records waited until now.
+        /// Cancels the pending records at these offsets.
         case cancel([Int64])
-        /// No earlier record waits any more.
+        /// Cancels all of the target's earlier records.
         case cancelAll
 
         fileprivate var kind: Int8 {
             switch self {
-            case .label: 1
+            case .delayHeader: 1
             case .release: 2
             case .arrived: 3
             case .cancel: 4
@@ -77,16 +82,19 @@ package struct WaitingNote: Hashable, Sendable {
     package var target: DelayTarget
     package var content: Content
 
-    package init(_ target: DelayTarget, _ content: Content) { (self.target, self.content) = (target, content) }
+    package init(_ target: DelayTarget, content: Content) {
+        self.target = target
+        self.content = content
+    }
 
-    /// Nil if the bytes are no note, or one of a later release.
+    /// Returns nil if the bytes are malformed or come from a newer Martlet version.
     package init?(_ bytes: ByteSlice) {
         var reader = ByteReader(bytes)
         do throws(DecodeError) {
             let kind: Int8 = try reader.next()
             target = try reader.readTarget()
             switch kind {
-            case 1: content = .label(try reader.readLabel())
+            case 1: content = .delayHeader(try reader.readDelayHeader())
             case 2: content = .release(try reader.readRelease())
             case 3: content = .arrived
             case 4: content = .cancel(try (0..<reader.remaining / 8).map { _ throws(DecodeError) in try reader.next() })
@@ -103,12 +111,15 @@ package struct WaitingNote: Hashable, Sendable {
         writer.writeInteger(content.kind)
         writer.write(target)
         switch content {
-        case .label(let label):
-            for number in [label.knownAt.rawValue, label.producerId, label.dues.lowerBound, label.dues.upperBound] {
+        case .delayHeader(let delayHeader):
+            for number in [
+                delayHeader.metadataOffset.rawValue, delayHeader.producerId, delayHeader.dueRange.lowerBound,
+                delayHeader.dueRange.upperBound,
+            ] {
                 writer.writeInteger(number)
             }
-            writer.writeInteger(label.epoch)
-            for number in [label.sequence, label.count] { writer.writeInteger(number) }
+            writer.writeInteger(delayHeader.epoch)
+            for number in [delayHeader.sequence, delayHeader.count] { writer.writeInteger(number) }
         case .release(let release):
             for number in [release.producerId, release.firstDue, release.last.due, release.last.offset] {
                 writer.writeInteger(number)
@@ -139,19 +150,25 @@ extension ByteReader {
         try readInteger(Value.self, "number")
     }
 
-    mutating func readTarget() throws(DecodeError) -> DelayTarget { DelayTarget(try readUuid("target"), partition: try next()) }
+    mutating func readTarget() throws(DecodeError) -> DelayTarget {
+        DelayTarget(try readUuid("target"), partition: try next())
+    }
 
-    fileprivate mutating func readLabel() throws(DecodeError) -> ParcelLabel {
-        let (knownAt, producerId, first, last): (Int64, Int64, Int64, Int64) = try (next(), next(), next(), next())
-        return try ParcelLabel(
-            knownAt: Offset(knownAt), producerId: producerId, epoch: next(), sequence: next(), count: next(),
-            dues: first...max(first, last))
+    fileprivate mutating func readDelayHeader() throws(DecodeError) -> DelayedBatchHeader {
+        let (metadataOffset, producerId, first, last): (Int64, Int64, Int64, Int64) = try (
+            next(), next(), next(), next()
+        )
+        return try DelayedBatchHeader(
+            metadataOffset: Offset(metadataOffset), producerId: producerId, epoch: next(), sequence: next(),
+            count: next(),
+            dueRange: first...max(first, last))
     }
 
     fileprivate mutating func readRelease() throws(DecodeError) -> Release {
         let (producerId, firstDue, due, offset): (Int64, Int64, Int64, Int64) = try (next(), next(), next(), next())
         var release = Release(producerId: producerId, sequence: try next(), firstDue: firstDue)
-        (release.count, release.last) = (try next(), DueKey(due: due, offset: offset))
+        release.count = try next()
+        release.last = DueKey(due: due, offset: offset)
         while remaining > 0 {
             let span = try RecordSpan(offset: next(), position: next(), size: next())
             guard span.position >= 0, span.size >= 0 else { throw failure(.negativeLength(Int(span.size)), "span") }
@@ -161,51 +178,62 @@ extension ByteReader {
     }
 }
 
-/// The batches of a waiting log.
-package enum WaitingBatch {
-    static func of(_ notes: [WaitingNote], at offset: Offset, time: Timestamp) -> RecordBatch {
+/// Encodes and decodes the batches of a delay log.
+package enum DelayLogBatch {
+    static func of(_ controlRecords: [DelayControlRecord], at offset: Offset, time: Timestamp) -> RecordBatch {
         var builder = RecordBatchBuilder(baseOffset: offset)
-        for note in notes { builder.append(timestamp: time, key: nil, value: note.encoded) }
+        for controlRecord in controlRecords { builder.append(timestamp: time, key: nil, value: controlRecord.encoded) }
         return builder.finishPlain()
     }
 
-    /// No record of the batch is due before `floor`.
-    static func of(_ parcel: Parcel, at offset: Offset, floor: Int64) -> RecordBatch {
-        let (header, bytes) = (parcel.records.header, parcel.records.bytes)
-        func due(_ record: RawRecord) -> Int64 { max(floor, header.baseTimestamp.milliseconds &+ record.timestampDelta) }
-        var (count, first, last) = (Int32(0), Int64.max, Int64.min)
-        for record in RawRecords(bytes, from: BatchHeader.size) {
-            (count, first, last) = (count + 1, min(first, due(record)), max(last, due(record)))
+    /// Encodes a delayed batch, raising due times to at least `floor`.
+    static func of(_ delayedBatch: DelayedBatch, at offset: Offset, floor: Int64) -> RecordBatch {
+        let header = delayedBatch.records.header
+        let bytes = delayedBatch.records.bytes
+        func due(_ record: RawRecord) -> Int64 {
+            max(floor, header.baseTimestamp.milliseconds &+ record.timestampDelta)
         }
-        let label = ParcelLabel(
-            knownAt: parcel.knownAt, producerId: header.producerId, epoch: header.producerEpoch, sequence: header.baseSequence,
-            count: count, dues: first...max(first, last))
+        var count = Int32(0)
+        var first = Int64.max
+        var last = Int64.min
+        for record in RawRecords(bytes, from: BatchHeader.size) {
+            count += 1
+            first = min(first, due(record))
+            last = max(last, due(record))
+        }
+        let delayHeader = DelayedBatchHeader(
+            metadataOffset: delayedBatch.metadataOffset, producerId: header.producerId, epoch: header.producerEpoch,
+            sequence: header.baseSequence,
+            count: count, dueRange: first...max(first, last))
         var builder = RecordBatchBuilder(baseOffset: offset, capacity: bytes.count + 128 + 4 * Int(count))
         builder.append(
-            timestamp: Timestamp(milliseconds: first), key: nil, value: WaitingNote(parcel.target, .label(label)).encoded)
+            timestamp: Timestamp(milliseconds: first), key: nil,
+            value: DelayControlRecord(delayedBatch.target, content: .delayHeader(delayHeader)).encoded)
         for record in RawRecords(bytes, from: BatchHeader.size) {
             builder.append(timestamp: Timestamp(milliseconds: due(record)), body: bytes[record.body])
         }
         return builder.finishPlain()
     }
 
-    /// The notes in `bytes`, which begin with the header of a batch.
-    package static func notes(in bytes: ByteSlice) -> [WaitingNote] {
-        var notes: [WaitingNote] = []
+    /// The control records in `bytes`, which start with a batch header.
+    package static func controlRecords(in bytes: ByteSlice) -> [DelayControlRecord] {
+        var controlRecords: [DelayControlRecord] = []
         for record in RawRecords(bytes, from: BatchHeader.size) {
-            guard let note = record.parts(in: bytes)?.value.flatMap({ WaitingNote($0) }) else { break }
-            notes.append(note)
-            if case .label = note.content { break }
+            guard let controlRecord = record.parts(in: bytes)?.value.flatMap({ DelayControlRecord($0) }) else { break }
+            controlRecords.append(controlRecord)
+            if case .delayHeader = controlRecord.content { break }
         }
-        return notes
+        return controlRecords
     }
 
-    /// Calls `visit` with each delayed record of a parcel.
-    package static func forEachEntry(of batch: RecordBatch, _ visit: (DueEntry, RawRecord) -> Void) {
-        let (time, offset) = (batch.header.baseTimestamp.milliseconds, batch.header.baseOffset.rawValue)
+    /// Calls `visit` for each delayed record in the batch.
+    package static func forEachEntry(of batch: RecordBatch, visit: (DueEntry, RawRecord) -> Void) {
+        let time = batch.header.baseTimestamp.milliseconds
+        let offset = batch.header.baseOffset.rawValue
         for record in RawRecords(batch.bytes, from: BatchHeader.size) where record.offsetDelta > 0 {
             let key = DueKey(due: time &+ record.timestampDelta, offset: offset + Int64(record.offsetDelta))
-            let (position, size) = (Int32(clamping: record.range.lowerBound), Int32(clamping: record.range.count))
+            let position = Int32(clamping: record.range.lowerBound)
+            let size = Int32(clamping: record.range.count)
             visit(DueEntry(key: key, position: position, size: size), record)
         }
     }

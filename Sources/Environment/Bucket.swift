@@ -1,36 +1,37 @@
-// The interface to a bucket of an object store: whole objects are written, ranges are read, and names are listed in order.
+// The interface to an object storage bucket: whole-object writes, ranged reads and ordered listings.
 //
-// A request without a response may have been done, or may be done later.
+// A request that got no response may have been applied, or may still be applied later.
 
 package import Bytes
 
-/// Any thread may call, and no request blocks.
+/// Thread-safe and non-blocking.
 package protocol Bucket: Sendable {
     /// `completion` runs once, on any thread. It must not block.
     func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void)
-    /// Lets a thread run that waits for this processor. Long work in a completion calls it now and then.
-    func giveWay()
+    /// Yields the CPU to waiting threads. Long-running completions call this periodically.
+    func yieldProcessor()
 }
 
 extension Bucket {
-    package func giveWay() {}
+    package func yieldProcessor() {}
 }
 
 package enum BucketRequest: Sendable {
     case put(String, ByteSlice, Condition? = nil)
     case upload(String, Upload)
-    /// A whole object of at most `BucketResponse.bodyMax` bytes.
+    /// A whole object of at most `BucketResponse.maxBody` bytes.
     case get(String)
     /// Writes a range of an object to the start of a file.
     case download(String, Range<Int>, to: any File)
-    /// The next thousand names behind `after`. With `byFolders` each name ends at the first slash behind the prefix.
+    /// Lists up to 1,000 names following `after`. With `byFolders`, each name is cut at the first slash after the
+    /// prefix.
     case list(prefix: String, after: String = "", byFolders: Bool = false)
-    /// It is no error if there is no such object.
+    /// Succeeds even if the object does not exist.
     case delete(String)
 
     package enum Condition: Hashable, Sendable {
         case absent
-        /// The object still has the tag of this response.
+        /// The object's ETag still equals `tag`.
         case unchanged(tag: String)
     }
 
@@ -39,11 +40,16 @@ package enum BucketRequest: Sendable {
         package var file: any File
         package var range: Range<Int>
         package var bytesPerSecond: Int
-        /// Is asked after the range was read for its digest. If it says no, nothing is sent.
+        /// Called after the range has been read to compute its digest. Returning false aborts the upload.
         package var isUnchanged: @Sendable () -> Bool
 
-        package init(_ file: any File, _ range: Range<Int>, bytesPerSecond: Int, isUnchanged: @escaping @Sendable () -> Bool) {
-            (self.file, self.range, self.bytesPerSecond, self.isUnchanged) = (file, range, bytesPerSecond, isUnchanged)
+        package init(
+            _ file: any File, range: Range<Int>, bytesPerSecond: Int, isUnchanged: @escaping @Sendable () -> Bool
+        ) {
+            self.file = file
+            self.range = range
+            self.bytesPerSecond = bytesPerSecond
+            self.isUnchanged = isUnchanged
         }
     }
 
@@ -62,13 +68,13 @@ package enum BucketRequest: Sendable {
 }
 
 package struct BucketResponse: Sendable {
-    package static let bodyMax = 64 << 20
+    package static let maxBody = 64 << 20
 
     package var body = ByteSlice.empty
-    /// Changes with the content of the object.
+    /// The object's ETag.
     package var tag = ""
     package var listed: [(name: String, size: Int)] = []
-    /// Whether the list goes on behind its last name.
+    /// Whether the listing was truncated.
     package var hasMore = false
 
     package init() {}
@@ -76,27 +82,35 @@ package struct BucketResponse: Sendable {
 
 package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Kind: String, CaseIterable, Sendable {
-        case notFound, conditionFailed, unconfigured, noBucket, wrongRegion, noCredentials, badCredentials, expiredCredentials
-        case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure, notImplemented,
+        case notFound, conditionFailed, unconfigured, noBucket, wrongRegion, noCredentials, badCredentials,
+            expiredCredentials
+        case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure,
+            notImplemented,
             unconfirmed, other
     }
 
     package var kind: Kind
-    /// What the server or the system has said.
+    /// The error message from the server or operating system.
     package var detail: String
 
-    package init(_ kind: Kind, _ detail: String = "") { (self.kind, self.detail) = (kind, detail) }
+    package init(_ kind: Kind, detail: String = "") {
+        self.kind = kind
+        self.detail = detail
+    }
 
     package var description: String { cause + (detail.isEmpty ? "" : " (\(detail))") }
     package var cause: String { explanation.cause }
     package var remedy: String { explanation.remedy }
 
     private var explanation: (cause: String, remedy: String) {
-        let (s3, key) = ("rsm.config.storage.s3.", "give the broker a valid key: it reads its source again within a minute")
+        let s3 = "rsm.config.storage.s3."
+        let key = "give the broker a valid key: it reads its source again within a minute"
         return switch kind {
         case .notFound: ("an object is missing", "check that no lifecycle rule or other program deletes in the bucket")
-        case .conditionFailed: ("somebody else has changed an object", "check that no other cluster has the id of this one")
-        case .unconfigured: ("it has no bucket", "set remote.log.storage.system.enable=true and \(s3)bucket.name on every broker")
+        case .conditionFailed:
+            ("somebody else has changed an object", "check that no other cluster has the id of this one")
+        case .unconfigured:
+            ("it has no bucket", "set remote.log.storage.system.enable=true and \(s3)bucket.name on every broker")
         case .noBucket: ("there is no such bucket", "create it, or correct \(s3)bucket.name and \(s3)endpoint.url")
         case .wrongRegion: ("the bucket is in another region", "correct \(s3)region")
         case .noCredentials:
@@ -108,28 +122,43 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
         case .badCredentials: ("the store does not accept the key", key)
         case .expiredCredentials: ("the key has expired", key)
         case .denied:
-            ("the store denies access", "allow the key s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket")
+            (
+                "the store denies access",
+                "allow the key s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket"
+            )
         case .wrongClock: ("the clocks of the store and of this machine differ", "set both clocks by NTP")
         case .full: ("the store is full", "give the bucket more room, or shorten the retention of topics")
-        case .busy: ("the store asks for fewer requests", "give the store more capacity, or set the quotas of remote.log.manager")
-        case .frozen: ("an object is in an archive", "restore it, and remove the lifecycle rule that has moved it there")
+        case .busy:
+            (
+                "the store asks for fewer requests",
+                "give the store more capacity, or set the quotas of remote.log.manager"
+            )
+        case .frozen:
+            ("an object is in an archive", "restore it, and remove the lifecycle rule that has moved it there")
         case .unreachable: ("the store does not respond", "check that it runs, the network, and \(s3)endpoint.url")
         case .untrusted: ("the certificate of the store is not trusted", "name its authority in martlet.remote.ca.file")
         case .serverFailure: ("the store fails", "see its own log; some stores fail in this way when they are full")
-        case .localFailure: ("this machine cannot read or keep the records", "check its disk; the log of the broker has the reason")
+        case .localFailure:
+            ("this machine cannot read or keep the records", "check its disk; the log of the broker has the reason")
         case .notImplemented:
-            ("the store does not implement a request", "use a store with S3's PUT, ranged GET, DELETE and ListObjectsV2")
-        case .unconfirmed: ("an uploaded object is not in the store's listing", "see the store's own log, and any proxy before it")
+            (
+                "the store does not implement a request",
+                "use a store with S3's PUT, ranged GET, DELETE and ListObjectsV2"
+            )
+        case .unconfirmed:
+            ("an uploaded object is not in the store's listing", "see the store's own log, and any proxy before it")
         case .other: ("the store refuses a request", "the log of the broker has its words; check \(s3)endpoint.url")
         }
     }
 }
 
-/// The bucket of a node that has none.
+/// A placeholder for nodes with no bucket configured. Every request fails.
 package struct NoBucket: Bucket {
     package init() {}
 
-    package func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void) {
+    package func send(
+        _ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void
+    ) {
         completion(.failure(BucketError(.unconfigured)))
     }
 }

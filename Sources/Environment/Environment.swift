@@ -1,8 +1,9 @@
-// The interfaces of broker and client to the system: clocks, random numbers, event loops, files, network, and a pool for blocking
-// work. In production `Reactor` implements them, in tests the simulator, with seeds and faults.
+// The operating system abstraction used by the broker and client: clocks, randomness, event loops, files, networking
+// and a thread pool for blocking work. `Reactor` implements it in production; the simulator implements it with seeded
+// fault injection.
 //
-// Rule: broker code uses the system only through these protocols. They are held as `any` and called about once per input or output,
-// never per record.
+// Rule: broker code accesses the system only through these protocols. They are stored as existentials and called about
+// once per I/O operation, never per record.
 
 package import Basics
 
@@ -14,13 +15,13 @@ package struct Environment: Sendable {
     package let fileSystem: any FileSystem
     package let network: any Network
     package let pool: any Pool
-    /// For long work that must not take time from clients, such as searches.
+    /// A low-priority pool for long-running work, such as searches.
     package let background: any Pool
-    /// Bytes of memory that this process may use: those of the machine, or of its control group.
+    /// The memory available to this process: physical memory or the cgroup limit.
     package let memoryBytes: Int
-    /// Returns what the process takes from the system; nil where that is not known.
+    /// Returns the process's resource usage, or nil if unavailable.
     package let usage: @Sendable () -> ProcessUsage?
-    /// Returns memory to the system that the process has freed, if that is much. May take some milliseconds.
+    /// Returns freed heap memory to the operating system if enough has accumulated. May take a few milliseconds.
     package let returnFreedMemory: @Sendable () -> Void
 
     package init(
@@ -75,14 +76,14 @@ package struct RandomSourceGenerator: RandomNumberGenerator {
 package protocol Pool: Sendable {
     /// Runs `work` on any thread of the pool, in no particular order. `work` posts its result to an event loop.
     func run(_ work: @escaping @Sendable () -> Void)
-    /// Runs `body` for each number below `count`, on the calling thread and the pool, and returns when all are done. Not for event
-    /// loops, and not for work of the pool.
-    func forEach(_ count: Int, _ body: @escaping @Sendable (Int) -> Void)
+    /// Runs `body` for each index in `0..<count` on the calling thread and the pool, and blocks until all calls finish.
+    /// Must not be called from an event loop or a pool thread.
+    func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void)
 }
 
 extension Pool {
     /// Runs `body` on the calling thread, for one number after the other.
-    package func forEach(_ count: Int, _ body: @escaping @Sendable (Int) -> Void) {
+    package func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) {
         for index in 0..<count { body(index) }
     }
 }

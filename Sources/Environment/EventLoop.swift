@@ -1,42 +1,42 @@
-// An event loop: it runs all events on one thread, one after the other.
+// The event loop abstraction, implemented by `RealLoop` and by the simulator.
 
 package import Basics
 package import Bytes
 
-/// An event loop.
+/// Runs I/O callbacks, posted messages and timers serially on one thread, so state confined to a loop needs no locks.
 ///
-/// Any thread may call `post`; the messages run in a later turn, and those of one thread in order. All other functions may be
-/// called only inside the loop.
+/// `post` is thread-safe. Posted messages run asynchronously, and messages from the same thread run in order. All other
+/// functions must be called on the loop.
 package protocol EventLoop: Confinement {
     /// The index of this loop in `Environment.loops`.
     var index: Int { get }
-    /// Monotonic time at the start of the current turn. Costs less than the clock.
+    /// Monotonic time at the start of the current iteration. Cheaper than reading the clock.
     var now: Instant { get }
     /// Blocks for received data and responses.
     var buffers: BufferPool { get }
 
     /// Runs `action` inside the loop at `instant` or shortly after, unless it is cancelled.
-    func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken
+    func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken
 
     /// Cancels a timer. Does nothing if it ran already.
     func cancel(_ token: TimerToken)
 
-    /// Runs `action` when the present event, and those that came with it, are handled.
+    /// Runs `action` after the current batch of events has been handled.
     func runNext(_ action: @escaping () -> Void)
 
-    /// Whether the steps of an operation run by `runNext`, so that other loops can run between them. True only in the simulator,
-    /// which runs all loops on one thread. Elsewhere the steps follow each other at once.
+    /// Whether multi-step operations should yield through `runNext` so that other loops can interleave. True only in
+    /// the simulator, which runs all loops on one thread.
     var interleavesSteps: Bool { get }
 
-    /// Calls `observer` at the end of each turn with the value of `now` in the turn, and the time of its end. In the simulator a
-    /// turn takes no time, and `observer` is never called.
-    func observeTurns(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void)
+    /// Calls `observer` after each iteration with its start and end times. Never called in the simulator, where
+    /// iterations take no time.
+    func observeIterations(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void)
 }
 
 extension EventLoop {
     package var interleavesSteps: Bool { false }
 
-    package func observeTurns(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {}
+    package func observeIterations(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {}
 }
 
 /// Identifies a timer of one loop.

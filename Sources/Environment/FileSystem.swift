@@ -1,5 +1,5 @@
-// The interface to files: positioned gathered writes, explicit syncs of files and directories, atomic renames, and read-only
-// windows whose faults are errors.
+// The file system abstraction: positioned vectored writes, explicit file and directory syncs, atomic renames, and
+// read-only memory mappings that report faults as errors.
 //
 // Data is durable after `sync`. A new or renamed file is durable after `syncDirectory` of its directory.
 
@@ -7,7 +7,7 @@ package import Bytes
 
 /// A file system. Any thread may call, and any call may block for as long as a disk takes.
 package protocol FileSystem: Sendable {
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File
     /// Creates the directory and the missing ones above it.
     func createDirectory(_ path: String) throws(FileError)
     /// The entries of a directory, sorted by the bytes of their names.
@@ -19,15 +19,15 @@ package protocol FileSystem: Sendable {
     /// Removes a file or an empty directory.
     func remove(_ path: String) throws(FileError)
     func syncDirectory(_ path: String) throws(FileError)
-    /// Locks the file at `path`, which it creates if necessary. Throws `.locked` if another process has the lock. The lock is
-    /// released with the returned object.
+    /// Locks the file at `path`, which it creates if necessary. Throws `.locked` if another process has the lock. The
+    /// lock is released with the returned object.
     func lock(_ path: String) throws(FileError) -> any FileLock
     /// The disk of the directory `path`; nil if the kernel does not report every failed sync of it.
     func disk(_ path: String) throws(FileError) -> (any Disk)?
     /// The size of the file system of `path` in bytes, and how much is free for this process.
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int)
-    /// An id that changes with each start of the machine; nil if it is not known. Writes of a process with the same id are in the
-    /// files, synced or not.
+    /// The machine's boot ID, or nil if unknown. Writes made under the same boot ID are still visible, even if they
+    /// were never synced.
     var uptimeId: String? { get }
     /// The number of open files of this process, and its limit; nil if they are not known.
     var openFiles: OpenFiles? { get }
@@ -48,7 +48,7 @@ extension FileSystem {
     package var uptimeId: String? { nil }
     package var openFiles: OpenFiles? { nil }
 
-    /// Whether it is certain that nothing exists at `path`: a disk that does not respond may have it.
+    /// Whether `path` definitely does not exist. Returns false on an I/O error.
     package func isMissing(_ path: String) -> Bool {
         do throws(FileError) {
             return try attributes(path) == nil
@@ -60,7 +60,7 @@ extension FileSystem {
 
 /// A whole disk. Any thread may call.
 package protocol Disk: AnyObject, Sendable {
-    /// Syncs all files of the disk, with their names (syncfs). Throws if the kernel could not write anything since the last call.
+    /// Syncs all files and directories on the disk (syncfs). Throws if any writeback has failed since the last call.
     func sync() throws(FileError)
 }
 
@@ -120,26 +120,26 @@ package protocol File: FileSource {
     func size() throws(FileError) -> Int
     /// Reads `count` bytes from `position` on; fewer only at the end of the file.
     func read(at position: Int, count: Int) throws(FileError) -> ByteSlice
-    /// Writes all slices one after the other, beginning at `position`. After an error any part of them may be in the file.
+    /// Writes all slices one after the other, beginning at `position`. After an error any part of them may be in the
+    /// file.
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError)
     /// The same for one slice, without an array.
     func write(_ slice: ByteSlice, at position: Int) throws(FileError)
-    /// Syncs the file (fdatasync). After the error `.notSynced` nobody knows which of the data are on the disk, and no later sync
-    /// tells.
+    /// Syncs the file (fdatasync). After `.notSynced`, the on-disk state is unknown, even if a later sync succeeds.
     func sync() throws(FileError)
     func truncate(to size: Int) throws(FileError)
-    /// Asks the file system for the space of a range that will be written. The size of the file stays. Returns false if it gives none
-    /// beforehand. `truncate` returns the space behind the end.
+    /// Preallocates disk space for `range` without changing the file size. Returns false if no space was preallocated.
+    /// `truncate` frees space past the end of the file.
     func allocate(_ range: Range<Int>) -> Bool
-    /// A read-only window for the first `count` bytes. It may be larger than the file, so that one window is enough for a growing
-    /// file. Reads after the end throw, or return zeros up to the end of a page.
+    /// A read-only window for the first `count` bytes. It may be larger than the file, so that one window is enough for
+    /// a growing file. Reads after the end throw, or return zeros up to the end of a page.
     func window(count: Int) throws(FileError) -> any ReadWindow
     /// Tells the system to read the range ahead. Does not wait for it.
     func willNeed(_ range: Range<Int>)
-    /// Whether all of the range is in the page cache, or is being read into it; nil if the system does not tell. Costs less than
-    /// `isResident` of a window.
+    /// Whether all of the range is in the page cache, or is being read into it; nil if the system does not tell. Costs
+    /// less than `isResident` of a window.
     func isCached(_ range: Range<Int>) -> Bool?
-    /// The source of file regions to send: the file of the file system that opened it.
+    /// The underlying file to use for zero-copy sends.
     var source: any FileSource { get }
 }
 
@@ -150,7 +150,8 @@ extension File {
     package func isCached(_ range: Range<Int>) -> Bool? { nil }
 }
 
-/// A read-only window for the first bytes of a file. `copy` and `load` throw if the disk fails, or if the file has become shorter.
+/// A read-only memory mapping of the start of a file. `copy` and `load` throw on disk failure or if the file has been
+/// truncated.
 package protocol ReadWindow: AnyObject, Sendable {
     var count: Int { get }
     /// Copies `count` bytes from `position` on to the start of `memory`. The range must lie inside the window.
@@ -159,8 +160,8 @@ package protocol ReadWindow: AnyObject, Sendable {
     func load<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, at position: Int
     ) throws(FileError) -> Value
-    /// Whether all of the range is in memory, so that a read does not wait for the disk. The system may remove it from memory at
-    /// any time.
+    /// Whether all of the range is in memory, so that a read does not wait for the disk. The system may remove it from
+    /// memory at any time.
     func isResident(_ range: Range<Int>) -> Bool
 }
 
@@ -171,7 +172,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
         case exists
         case noSpace
         case inputOutput
-        /// A sync failed. Nobody knows which of the data are on the disk, and no later sync tells.
+        /// A sync failed. The on-disk state is unknown, even if a later sync succeeds.
         case notSynced
         /// The log directory is offline after a failed sync.
         case offline
@@ -195,7 +196,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The error number of the system; 0 if there is none.
     package var errno: Int32
 
-    package init(_ kind: Kind, _ operation: String, path: String, errno: Int32 = 0) {
+    package init(_ kind: Kind, operation: String, path: String, errno: Int32 = 0) {
         self.kind = kind
         self.operation = operation
         self.path = path
@@ -203,13 +204,14 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 
     /// The error of a read that does not wait for the disk.
-    package static let wouldBlock = FileError(.wouldBlock, "read without waiting", path: "")
+    package static let wouldBlock = FileError(.wouldBlock, operation: "read without waiting", path: "")
 
     package var description: String { "cannot \(action) \(path): \(cause)" }
 
     private var cause: String {
         switch kind {
-        case .notSynced: (errno == 0 ? "" : systemErrorText(errno) + "; ") + "which of its data are on the disk is unknown"
+        case .notSynced:
+            (errno == 0 ? "" : systemErrorText(errno) + "; ") + "which of its data are on the disk is unknown"
         case .locked: "another process has locked it"
         case .offline: "its log directory is offline after a failed sync"
         case .closed: "its log was closed, moved or deleted"

@@ -1,5 +1,5 @@
-// Clients of other protocols on a port for Kafka's: browsers, health checks by HTTP, clients with TLS. The first bytes that they
-// send are an impossible length in Kafka's protocol, and show which protocol it is.
+// Detects HTTP, TLS and PROXY protocol clients that connect to a plaintext Kafka port. Their first four bytes are an
+// invalid Kafka request length and identify the protocol.
 
 package import Bytes
 

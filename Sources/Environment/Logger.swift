@@ -5,8 +5,8 @@
 import Basics
 import Synchronization
 
-/// Writes log lines. Any thread may call. Leaves out lines below the level of their component, which may change at run time
-/// (KIP-412), and counts and leaves out lines of one kind beyond a few per second.
+/// A thread-safe logger with per-component levels that can change at runtime (KIP-412). Repeated messages are
+/// rate-limited, and the number suppressed is reported.
 package final class Logger: Sendable {
     /// The level of a line, or the lowest level that a component writes. Lines have the levels INFO to ERROR.
     package enum Level: String, CaseIterable, Sendable {
@@ -26,7 +26,8 @@ package final class Logger: Sendable {
     package static let root = "root"
     /// The components, except `root`.
     package static let components = [
-        "broker", "bucket", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata", "quorum",
+        "broker", "bucket", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata",
+        "quorum",
         "quota",
         "replica", "share",
     ]
@@ -38,7 +39,7 @@ package final class Logger: Sendable {
     }
 
     /// The greatest number of lines per second with the same component and text.
-    private static let burstMax = 10
+    private static let maxBurst = 10
 
     private let clock: any Clock
     private let sink: @Sendable (String) -> Void
@@ -64,52 +65,55 @@ package final class Logger: Sendable {
 
     // MARK: Lines
 
-    /// Writes a line of level INFO. With `atMostEvery` at most one line is written in that time, for events that clients can
-    /// cause at will.
+    /// Logs at INFO. `atMostEvery` allows one line per interval; use it for events that clients can trigger at will.
     package func info(
-        _ component: String, _ text: String, _ pairs: [(String, String)] = [], atMostEvery interval: Duration? = nil
+        _ component: String, message: String, fields: [(String, String)] = [], atMostEvery interval: Duration? = nil
     ) {
-        write(.info, component, text, pairs, interval)
+        write(.info, component: component, message: message, fields: fields, interval: interval)
     }
 
-    /// With `isEvery` no line is left out. With `atMostEvery` at most one line is written in that time, for events that clients can
-    /// cause at will.
+    /// Logs at WARN. `bypassRateLimit` disables rate limiting. `atMostEvery` allows one line per interval; use it for
+    /// events that clients can trigger at will.
     package func warning(
-        _ component: String, _ text: String, _ pairs: [(String, String)] = [], isEvery: Bool = false,
+        _ component: String, message: String, fields: [(String, String)] = [], bypassRateLimit: Bool = false,
         atMostEvery interval: Duration? = nil
     ) {
-        write(.warning, component, text, pairs, isEvery: isEvery, interval)
+        write(
+            .warning, component: component, message: message, fields: fields, bypassRateLimit: bypassRateLimit,
+            interval: interval)
     }
 
-    /// Writes a line for an error.
-    package func error(_ component: String, _ text: String, _ pairs: [(String, String)] = [], isEvery: Bool = false) {
-        write(.error, component, text, pairs, isEvery: isEvery)
+    package func error(
+        _ component: String, message: String, fields: [(String, String)] = [], bypassRateLimit: Bool = false
+    ) {
+        write(.error, component: component, message: message, fields: fields, bypassRateLimit: bypassRateLimit)
     }
 
-    /// Writes a line that has a form of its own.
+    /// Writes a preformatted line.
     package func write(_ line: String) { sink(line) }
 
     private func write(
-        _ level: Level, _ component: String, _ text: String, _ pairs: [(String, String)], isEvery: Bool = false,
-        _ interval: Duration? = nil
+        _ level: Level, component: String, message: String, fields: [(String, String)], bypassRateLimit: Bool = false,
+        interval: Duration? = nil
     ) {
         guard !level.isBelow(self.level(of: component)) else { return }
         let time = clock.wallClock
-        let kind = component + " " + text
-        guard let dropped = isEvery ? 0 : admit(kind, second: time.milliseconds / 1000, interval) else { return }
-        var line = "\(TimeExpression.text(time)) \(level.rawValue) \(component) \(text)"
-        for (key, value) in pairs { line += " \(key)=\(Logger.quoted(value))" }
+        let kind = component + " " + message
+        guard let dropped = bypassRateLimit ? 0 : admit(kind, second: time.milliseconds / 1000, interval: interval)
+        else { return }
+        var line = "\(TimeExpression.text(time)) \(level.rawValue) \(component) \(message)"
+        for (key, value) in fields { line += " \(key)=\(Logger.quoted(value))" }
         if dropped > 0 { line += " left_out=\(dropped)" }
         sink(line + "\n")
     }
 
-    /// Returns the number of lines that were left out before this one; nil if this one is left out, too.
-    private func admit(_ kind: String, second: Int64, _ interval: Duration?) -> Int? {
+    /// Returns the number of lines suppressed before this one, or nil if this one is suppressed too.
+    private func admit(_ kind: String, second: Int64, interval: Duration?) -> Int? {
         rates.withLock { rates in
             if rates.count > 1000 { rates = [:] }
             var rate = rates[kind] ?? Rate()
             defer { rates[kind] = rate }
-            let burstMax = interval == nil ? Logger.burstMax : 1
+            let maxBurst = interval == nil ? Logger.maxBurst : 1
             let seconds = interval.map { max(1, $0.wholeMilliseconds / 1000) } ?? 1
             // A new period has begun, or the wall clock was set back.
             guard (rate.second..<rate.second + seconds).contains(second), rate.count > 0 else {
@@ -118,16 +122,16 @@ package final class Logger: Sendable {
                 return dropped
             }
             rate.count += 1
-            guard rate.count > burstMax else { return 0 }
+            guard rate.count > maxBurst else { return 0 }
             rate.dropped += 1
             return nil
         }
     }
 
-    /// Values may come from clients: without escapes they could begin a line of their own, or command the reader's terminal.
+    /// Escapes a value, which may come from a client, to prevent log injection and terminal control sequences.
     private static func quoted(_ value: String) -> String {
         let value = value.printable
-        // Scalars, since Swift takes a sign and an accent behind it for another character.
+        // Compare scalars, because a delimiter followed by a combining mark is a different `Character`.
         let scalars = value.unicodeScalars
         guard value.isEmpty || scalars.contains(where: { $0 == " " || $0 == "\"" || $0 == "=" }) else { return value }
         return "\"" + String(String.UnicodeScalarView(scalars.map { $0 == "\"" ? "'" : $0 })) + "\""

@@ -20,14 +20,14 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
 }
 
 package protocol Network: Sendable {
-    /// Listens at `address` and distributes the connections over the event loops. `accept` runs inside the loop of the new
-    /// connection, which receives nothing before `start`.
+    /// Listens at `address` and distributes the connections over the event loops. `accept` runs inside the loop of the
+    /// new connection, which receives nothing before `start`.
     func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket
 
     /// Throws if `listen` at `address` would fail now. Accepts no connection.
-    func requireFree(_ address: SocketAddress) throws(NetworkError)
+    func checkAvailable(_ address: SocketAddress) throws(NetworkError)
 
     /// Returns the numeric addresses of a host name. Blocks for a name server.
     func addresses(of name: String) throws(NetworkError) -> [String]
@@ -40,7 +40,7 @@ package protocol Network: Sendable {
 }
 
 extension Network {
-    package func requireFree(_ address: SocketAddress) throws(NetworkError) {
+    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) {
         try listen(address) { $0.close() }.close()
     }
 
@@ -61,22 +61,22 @@ package protocol Transport: AnyObject {
     var loop: any EventLoop { get }
     var localAddress: SocketAddress { get }
     var remoteAddress: SocketAddress { get }
-    /// Who the peer is. Fixed as soon as the first bytes were received.
+    /// The peer's authenticated identity. Fixed once the first bytes have been received.
     var principal: Principal { get }
-    /// Whether the peer has logged in by a delegation token, with which it may do less.
+    /// Whether the peer authenticated with a delegation token, which restricts its permissions.
     var hasDelegationToken: Bool { get }
     /// Bytes of `send` that the kernel has not accepted yet.
     var unsentCount: Int { get }
-    /// The socket of the kernel that gets the bytes of `send` unchanged; nil if there is none.
+    /// The underlying socket, if the bytes passed to `send` are written to it unmodified.
     var descriptor: Int32? { get }
 
     /// Begins to receive. Holds the handler until `closed` was called.
     func start(_ handler: any TransportHandler)
-    /// Queues the pieces, and sends as much as the kernel accepts. The rest follows in later turns of the loop.
-    func send(_ pieces: [Outgoing])
-    /// Stops or resumes receiving, so that the peer must wait.
+    /// Queues the chunks and sends as much as the kernel accepts. The rest is sent in later loop iterations.
+    func send(_ chunks: [Outgoing])
+    /// Pauses or resumes reads, for backpressure.
     func setReading(_ isReading: Bool)
-    /// With true, received data may wait for some milliseconds, and is read together with that of other connections.
+    /// When true, reads may be delayed briefly and batched with those of other connections.
     func setDeferred(_ isDeferred: Bool)
     /// Stops receiving, and closes the connection after all queued data was sent.
     func closeAfterSending()
@@ -135,9 +135,10 @@ package struct NetworkError: Error, Hashable, Sendable, CustomStringConvertible 
         case unknownHost
         case tooManyOpenFiles
         case shortFile
-        /// The peers cannot agree on encryption, or one refuses the certificate of the other. `operation` has the reason.
+        /// The peers cannot agree on encryption, or one refuses the certificate of the other. `operation` has the
+        /// reason.
         case insecure
-        /// A login failed. `operation` has the reason.
+        /// Authentication failed. `operation` contains the reason.
         case notAuthenticated
         case other
     }
@@ -146,7 +147,7 @@ package struct NetworkError: Error, Hashable, Sendable, CustomStringConvertible 
     package var operation: String
     package var errno: Int32
 
-    package init(_ kind: Kind, _ operation: String, errno: Int32 = 0) {
+    package init(_ kind: Kind, operation: String, errno: Int32 = 0) {
         self.kind = kind
         self.operation = operation
         self.errno = errno

@@ -1,4 +1,4 @@
-// One object of a kind in each event loop, and the way from any loop to the others.
+// A registry of one loop-confined object per event loop, through which loops address each other's objects.
 
 package import Basics
 import Synchronization

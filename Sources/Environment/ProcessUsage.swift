@@ -1,9 +1,9 @@
-// What the process takes from the system, for metrics.
+// Process resource usage, for metrics.
 
 package import Basics
 
 package struct ProcessUsage: Sendable {
-    /// Time of all processors in user and system mode.
+    /// Total user and system CPU time.
     package var processorTime: Duration
     package var residentBytes: Int
     /// Bytes that were read from disks and written to them.
@@ -11,7 +11,9 @@ package struct ProcessUsage: Sendable {
     package var diskWrittenBytes: Int
     package var startedAt: Timestamp
 
-    package init(processorTime: Duration, residentBytes: Int, diskReadBytes: Int, diskWrittenBytes: Int, startedAt: Timestamp) {
+    package init(
+        processorTime: Duration, residentBytes: Int, diskReadBytes: Int, diskWrittenBytes: Int, startedAt: Timestamp
+    ) {
         self.processorTime = processorTime
         self.residentBytes = residentBytes
         self.diskReadBytes = diskReadBytes

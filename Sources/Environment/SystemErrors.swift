@@ -1,4 +1,4 @@
-// Texts for error numbers of the system, with the names that manuals use.
+// Descriptions and symbolic names of errno values.
 
 /// Returns the text of an error number, such as `the disk is full (ENOSPC)`.
 package func systemErrorText(_ number: Int32) -> String {

@@ -1,5 +1,5 @@
-// A completion that runs once: with the first result, or with a substitute at the deadline. So no request waits forever for a disk
-// or a node that does not respond.
+// A completion handler that runs exactly once, with the first result or with a timeout value at the deadline. Prevents
+// a request from waiting forever on an unresponsive disk or node.
 
 package import Basics
 
@@ -9,13 +9,14 @@ package final class TimedCompletion<Value> {
     private var timer: TimerToken?
     private var completion: ((Value) -> Void)?
 
-    /// `late` is the result at the deadline.
-    package init(on loop: any EventLoop, by deadline: Instant, late: Value, _ completion: @escaping (Value) -> Void) {
+    package init(
+        on loop: any EventLoop, by deadline: Instant, timeoutValue: Value, completion: @escaping (Value) -> Void
+    ) {
         self.loop = loop
         self.completion = completion
         timer = loop.schedule(at: deadline) {
             self.timer = nil
-            self.finish(late)
+            self.finish(timeoutValue)
         }
     }
 

@@ -1,16 +1,16 @@
-// The committed state of groups, for reads that need not wait while newer records are being replicated: those of tools, and of
-// members that begin to read.
+// The committed state of groups, so that admin tools and starting consumers can read without waiting for newer records
+// to replicate.
 //
-// Rule: the state of the coordinator includes records that are not committed yet. This file keeps the state from before each batch
-// of such records, and forgets it at the commit. So a read costs only as much as the group has uncommitted changes, and many members
-// that come at once cost one copy of their group.
+// The coordinator's live state includes uncommitted records. This view saves the state from before each uncommitted
+// batch and drops it when the batch commits. A read therefore costs time proportional to the group's uncommitted
+// changes, and many members joining at once cost one copy of the group.
 
 import Basics
 import Coordination
 import WireProtocol
 
-/// A group before an uncommitted change.
-enum FormerGroup: Sendable {
+/// The state of a group of any type at one point in the log.
+enum GroupSnapshot: Sendable {
     case missing
     case classic(ClassicGroup)
     case consumer(ConsumerGroup)
@@ -21,23 +21,23 @@ enum FormerGroup: Sendable {
 /// The state before each uncommitted batch.
 struct CommittedView: Sendable {
     /// An offset before a change; nil if there was none.
-    struct FormerOffset: Sendable {
+    struct PreviousOffset: Sendable {
         fileprivate var step: UInt64
         var partition: TopicPartition
         var offset: CommittedOffset?
     }
 
-    fileprivate struct Formers: Sendable {
-        var offsets: [FormerOffset] = []
-        var groups: [(step: UInt64, group: FormerGroup)] = []
-        /// The number of offsets at which those of the same partition are merged.
-        var offsetsMax = 1000
+    fileprivate struct UndoLog: Sendable {
+        var offsets: [PreviousOffset] = []
+        var groups: [(step: UInt64, group: GroupSnapshot)] = []
+        /// Above this many entries, those for the same partition are merged.
+        var maxOffsets = 1000
 
         var isEmpty: Bool { offsets.isEmpty && groups.isEmpty }
     }
 
-    private var formers: [String: Formers] = [:]
-    /// The number of the present step, counted from 1: the changes since the last batch. It begins anew with each batch.
+    private var undoLogs: [String: UndoLog] = [:]
+    /// The current step, starting at 1. A step covers the changes since the last batch.
     private var step: UInt64 = 1
     /// The groups that each step has changed, in order.
     private var changes = Queue<(step: UInt64, groupId: String)>()
@@ -47,26 +47,26 @@ struct CommittedView: Sendable {
     // MARK: Reading
 
     /// The group before its first uncommitted record; nil if all its records are committed.
-    func group(_ groupId: String) -> FormerGroup? { formers[groupId]?.groups.first?.group }
+    func group(_ groupId: String) -> GroupSnapshot? { undoLogs[groupId]?.groups.first?.group }
 
     /// Groups with an uncommitted change.
-    var changedGroups: [String] { formers.filter { !$0.value.groups.isEmpty }.keys.sorted() }
+    var changedGroups: [String] { undoLogs.filter { !$0.value.groups.isEmpty }.keys.sorted() }
 
     /// Offsets with an uncommitted change, the last change first.
-    func offsets(of groupId: String) -> some Sequence<FormerOffset> { (formers[groupId]?.offsets ?? []).reversed() }
+    func offsets(of groupId: String) -> some Sequence<PreviousOffset> { (undoLogs[groupId]?.offsets ?? []).reversed() }
 
-    // MARK: Keeping
+    // MARK: Saving previous state
 
-    mutating func keep(_ groupId: String, _ group: FormerGroup) {
+    mutating func savePrevious(_ groupId: String, group: GroupSnapshot) {
         touch(groupId)
-        // Only the state before the first change of a step counts.
-        guard formers[groupId]?.groups.last?.step != step else { return }
-        formers[groupId, default: Formers()].groups.append((step, group))
+        // Only the state before a step's first change is needed.
+        guard undoLogs[groupId]?.groups.last?.step != step else { return }
+        undoLogs[groupId, default: UndoLog()].groups.append((step, group))
     }
 
-    mutating func keep(_ groupId: String, _ partition: TopicPartition, _ offset: CommittedOffset?) {
+    mutating func savePrevious(_ groupId: String, partition: TopicPartition, offset: CommittedOffset?) {
         touch(groupId)
-        formers[groupId, default: Formers()].add(FormerOffset(step: step, partition: partition, offset: offset))
+        undoLogs[groupId, default: UndoLog()].add(PreviousOffset(step: step, partition: partition, offset: offset))
     }
 
     private mutating func touch(_ groupId: String) {
@@ -76,17 +76,17 @@ struct CommittedView: Sendable {
 
     /// The records since the last call are in the batch `number`, or in earlier ones.
     mutating func recorded(in number: UInt64) {
-        if let last = batches.last, last.number == number { return joinStep(last.step) }
+        if let last = batches.last, last.number == number { return mergeStep(last.step) }
         batches.append((number, step))
         step += 1
     }
 
-    /// Counts the changes of the present step as part of `earlier`, whose batch has their records, too.
-    private mutating func joinStep(_ earlier: UInt64) {
+    /// Merges the current step into step `earlier`, because their records share a batch.
+    private mutating func mergeStep(_ earlier: UInt64) {
         var groupIds: [String] = []
         while let last = changes.last, last.step == step {
             changes.removeLast()
-            formers[last.groupId]?.join(step, to: earlier)
+            undoLogs[last.groupId]?.join(step, to: earlier)
             groupIds.append(last.groupId)
         }
         for groupId in groupIds.reversed() where changes.last.map({ $0 != (earlier, groupId) }) ?? true {
@@ -108,8 +108,8 @@ struct CommittedView: Sendable {
             changes.removeFirst()
         }
         for groupId in groupIds {
-            formers[groupId]?.forget(upTo: last)
-            if formers[groupId]?.isEmpty ?? false { formers[groupId] = nil }
+            undoLogs[groupId]?.forget(upTo: last)
+            if undoLogs[groupId]?.isEmpty ?? false { undoLogs[groupId] = nil }
         }
     }
 }
@@ -134,14 +134,14 @@ private struct Queue<Element: Sendable>: Sendable {
     }
 }
 
-extension CommittedView.Formers {
-    fileprivate mutating func add(_ former: CommittedView.FormerOffset) {
+extension CommittedView.UndoLog {
+    fileprivate mutating func add(_ former: CommittedView.PreviousOffset) {
         offsets.append(former)
-        guard offsets.count > offsetsMax else { return }
-        // A member may commit often while no record is committed. Of each partition only the oldest offset is needed, until the
-        // last change is committed.
+        guard offsets.count > maxOffsets else { return }
+        // A member may commit often while no record is committed. Of each partition only the oldest offset is needed,
+        // until the last change is committed.
         var indexes: [TopicPartition: Int] = [:]
-        var joined: [CommittedView.FormerOffset] = []
+        var joined: [CommittedView.PreviousOffset] = []
         for former in offsets {
             if let index = indexes[former.partition] {
                 joined[index].step = former.step
@@ -151,10 +151,10 @@ extension CommittedView.Formers {
             }
         }
         offsets = joined
-        offsetsMax = max(1000, 2 * joined.count)
+        maxOffsets = max(1000, 2 * joined.count)
     }
 
-    /// Of the states of a group, the one before the first change of a step counts.
+    /// Merges `step` into `earlier`, keeping the older group snapshot.
     fileprivate mutating func join(_ step: UInt64, to earlier: UInt64) {
         for index in offsets.indices.reversed() {
             guard offsets[index].step == step else { break }
@@ -171,16 +171,16 @@ extension CommittedView.Formers {
 }
 
 extension GroupCoordinator {
-    // MARK: What is committed
+    // MARK: Committed state
 
     /// The committed state of the group.
-    func committedGroup(_ groupId: String) -> FormerGroup {
-        if let former = view.group(groupId) { return former }
+    func committedGroup(_ groupId: String) -> GroupSnapshot {
+        if let former = committedView.group(groupId) { return former }
         return group(groupId)
     }
 
     /// The state of the group with all uncommitted records.
-    func group(_ groupId: String) -> FormerGroup {
+    func group(_ groupId: String) -> GroupSnapshot {
         if let group = classic[groupId] { return .classic(group) }
         if let group = consumer[groupId] { return .consumer(group) }
         if let group = streams[groupId] { return .streams(group) }
@@ -190,32 +190,34 @@ extension GroupCoordinator {
     /// The committed offsets of the group, without uncommitted records.
     func committedOffsets(of groupId: String) -> OffsetStore.ByTopic {
         var known = offsets[groupId]
-        for former in view.offsets(of: groupId) {
+        for former in committedView.offsets(of: groupId) {
             known[former.partition.topic, default: [:]][former.partition.partition] = former.offset
         }
         return known.filter { !$0.value.isEmpty }
     }
 
     /// Partitions whose offset has an uncommitted change.
-    func uncommittedPartitions(of groupId: String) -> Set<TopicPartition> { Set(view.offsets(of: groupId).map(\.partition)) }
+    func uncommittedPartitions(of groupId: String) -> Set<TopicPartition> {
+        Set(committedView.offsets(of: groupId).map(\.partition))
+    }
 
-    // MARK: Keeping the former state
+    // MARK: Saving previous state
 
     /// Keeps the state that `record` is about to change.
-    mutating func keepFormer(of record: GroupRecord) {
+    mutating func savePreviousState(of record: GroupRecord) {
         switch record {
         case .offset(let key, _):
-            if !exists(key.group) { view.keep(key.group, .missing) }
-            let known = offsets.offset(key.group, key.topic, key.partition)
-            view.keep(key.group, TopicPartition(key.topic, key.partition), known)
-        case .classicGroup(let key, _): view.keep(key.group, group(key.group).withoutTimers)
+            if !exists(key.group) { committedView.savePrevious(key.group, group: .missing) }
+            let known = offsets.offset(key.group, topic: key.topic, partition: key.partition)
+            committedView.savePrevious(key.group, partition: TopicPartition(key.topic, key.partition), offset: known)
+        case .classicGroup(let key, _): committedView.savePrevious(key.group, group: group(key.group).withoutTimers)
         default: break
         }
     }
 
-    /// Runs `change`, and keeps the former state of the group if it has written records.
-    mutating func changing<Value>(
-        _ groupId: String, _ result: inout GroupResult, _ change: (inout GroupCoordinator, inout GroupResult) -> Value
+    /// Runs `change`, and keeps the previous state of the group if it has written records.
+    mutating func mutateGroup<Value>(
+        _ groupId: String, result: inout GroupResult, change: (inout GroupCoordinator, inout GroupResult) -> Value
     ) -> Value {
         // State without records is left out: otherwise each change would copy it.
         let former = group(groupId).withoutTimers
@@ -224,21 +226,22 @@ extension GroupCoordinator {
         if case .consumer(let before) = former, let after = consumer[groupId] {
             precondition(after.epoch >= before.epoch, "the epoch of a group does not fall")
         }
-        if result.records.count > count { view.keep(groupId, former) }
+        if result.records.count > count { committedView.savePrevious(groupId, group: former) }
         return value
     }
 
-    package mutating func recorded(in number: UInt64) { view.recorded(in: number) }
+    package mutating func recorded(in number: UInt64) { committedView.recorded(in: number) }
 
-    package mutating func committed(upTo number: UInt64) { view.committed(upTo: number) }
+    package mutating func committed(upTo number: UInt64) { committedView.committed(upTo: number) }
 }
 
-extension FormerGroup {
-    fileprivate var withoutTimers: FormerGroup {
+extension GroupSnapshot {
+    fileprivate var withoutTimers: GroupSnapshot {
         switch self {
         case .consumer(let group): return .consumer(group.withoutTimers)
         case .streams(var group):
-            (group.timers, group.history) = (MemberTimers(), GroupHistory())
+            group.timers = MemberTimers()
+            group.history = GroupHistory()
             return .streams(group)
         default: return self
         }

@@ -21,7 +21,7 @@ package struct GroupContext: Sendable {
     package let moment: Moment
     private let shared: SharedGroupContext
 
-    package init(_ shared: SharedGroupContext, _ moment: Moment) {
+    package init(_ shared: SharedGroupContext, moment: Moment) {
         self.moment = moment
         self.shared = shared
     }
@@ -31,9 +31,9 @@ package struct GroupContext: Sendable {
 
     /// This context with the settings of one group.
     func forGroup(_ groupId: String) -> GroupContext {
-        guard !image.configuration(.group, groupId).isEmpty else { return self }
+        guard !image.configuration(.group, name: groupId).isEmpty else { return self }
         let settings = settings.forGroup(groupId, in: image)
-        return GroupContext(SharedGroupContext(image: image, settings: settings), moment)
+        return GroupContext(SharedGroupContext(image: image, settings: settings), moment: moment)
     }
 }
 
@@ -44,9 +44,10 @@ package struct GroupClient: Hashable, Sendable {
     package var host: String
     /// The version of the request, on which some rules depend.
     package var version: Int16
-    /// A random id for a new member.
+    /// A random ID for a new member.
     package var newMemberId: Uuid
-    /// Whose rights limit the topics that a regular expression finds; nil without an authorizer.
+    /// The client identity whose permissions limit the topics that a regex subscription matches; nil without an
+    /// authorizer.
     package var subject: AccessSubject?
 
     package init(id: String, host: String, version: Int16, newMemberId: Uuid, subject: AccessSubject? = nil) {
@@ -59,10 +60,11 @@ package struct GroupClient: Hashable, Sendable {
 }
 
 extension Moment {
-    /// Whether the assignment interval has passed since the last target assignment. A `timestamp` of 0 stands for no need to wait.
-    func mayAssign(after timestamp: Int64, _ interval: Duration) -> Bool {
+    /// Whether the assignment interval has passed since the last target assignment. A `timestamp` of 0 stands for no
+    /// need to wait.
+    func mayAssign(after timestamp: Int64, interval: Duration) -> Bool {
         // After the clock was set back, members must not wait until it reaches the old time again.
-        let (elapsed, isTooFar) = wallClock.milliseconds.subtractingReportingOverflow(timestamp)
-        return timestamp == 0 || isTooFar || elapsed < 0 || elapsed >= interval.wholeMilliseconds
+        let (elapsed, didOverflow) = wallClock.milliseconds.subtractingReportingOverflow(timestamp)
+        return timestamp == 0 || didOverflow || elapsed < 0 || elapsed >= interval.wholeMilliseconds
     }
 }

@@ -6,20 +6,20 @@ package import Coordination
 package import WireProtocol
 
 extension GroupCoordinator {
-    /// Decides a ListGroups request. The case of states and types does not matter.
+    /// Handles a ListGroups request. The case of states and types does not matter.
     package mutating func listGroups(
-        _ request: ListGroupsRequest, _ token: ReplyToken<ListGroupsResponse>, _ moment: Moment
+        _ request: ListGroupsRequest, token: ReplyToken<ListGroupsResponse>, moment: Moment
     ) -> GroupResult {
         let states = Set(request.statesFilter.map { $0.lowercased() })
         let types = Set(request.typesFilter.map { $0.lowercased() })
         var response = ListGroupsResponse()
-        for groupId in Set(groupIds).union(view.changedGroups).sorted() {
+        for groupId in Set(groupIds).union(committedView.changedGroups).sorted() {
             guard let listed = listed(groupId), states.isEmpty || states.contains(listed.groupState.lowercased()),
                 types.isEmpty || types.contains(listed.groupType)
             else { continue }
             response.groups.append(listed)
         }
-        return .answering(token, response, isImmediate: true)
+        return .responding(token, reply: response, isImmediate: true)
     }
 
     private func listed(_ groupId: String) -> ListGroupsResponse.ListedGroup? {
@@ -33,9 +33,9 @@ extension GroupCoordinator {
         }
     }
 
-    /// Decides the part of a DescribeGroups request for one group, which must be classic.
+    /// Handles one group of a DescribeGroups request, which must be classic.
     package mutating func describeGroup(
-        _ groupId: String, _ client: GroupClient, _ token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, _ moment: Moment
+        _ groupId: String, client: GroupClient, token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, moment: Moment
     ) -> GroupResult {
         var described = DescribeGroupsResponse.DescribedGroup()
         described.groupId = groupId
@@ -47,42 +47,44 @@ extension GroupCoordinator {
             if client.version >= 6 { described = group.notFound(groupId, as: "classic") }
             described.groupState = "Dead"
         }
-        return .answering(token, described, isImmediate: true)
+        return .responding(token, reply: described, isImmediate: true)
     }
 
-    /// Decides the part of a DeleteGroups request for one group. For a share group with states the reply has their partitions,
-    /// and the caller asks again when these are deleted.
-    package mutating func deleteGroup(_ groupId: String, _ token: ReplyToken<GroupDeletion>, _ moment: Moment) -> GroupResult {
+    /// Handles one group of a DeleteGroups request. If a share group still has share-partition state, the reply lists
+    /// those partitions, and the caller retries after deleting their state.
+    package mutating func deleteGroup(_ groupId: String, token: ReplyToken<GroupDeletion>, moment: Moment)
+        -> GroupResult
+    {
         if let group = share[groupId], group.isEmpty, !group.partitions.isEmpty {
-            return beginShareDeletion(groupId, nil, token, moment)
+            return beginShareDeletion(groupId, topics: nil, token: token, moment: moment)
         }
         var result = GroupResult()
         let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty
         if let isEmpty = isEmpty ?? share[groupId]?.isEmpty ?? streams[groupId]?.isEmpty {
-            if isEmpty { remove(groupId, &result, moment) }
-            result.answer(token, .finished(isEmpty ? .none : .nonEmptyGroup))
+            if isEmpty { remove(groupId, result: &result, moment: moment) }
+            result.respond(token, reply: .finished(isEmpty ? .none : .nonEmptyGroup))
         } else {
-            result.answer(token, .finished(.groupIdNotFound))
+            result.respond(token, reply: .finished(.groupIdNotFound))
         }
         return result
     }
 
     /// Writes tombstones for the group and its offsets.
-    mutating func remove(_ groupId: String, _ result: inout GroupResult, _ moment: Moment) {
-        for id in offsets.partitions(of: groupId) { removeOffset(groupId, id, &result, moment) }
-        removeRecord(groupId, &result, moment)
+    mutating func remove(_ groupId: String, result: inout GroupResult, moment: Moment) {
+        for id in offsets.partitions(of: groupId) { removeOffset(groupId, id: id, result: &result, moment: moment) }
+        removeRecord(groupId, result: &result, moment: moment)
     }
 
     /// Writes tombstones for a group without members and offsets.
-    mutating func removeRecord(_ groupId: String, _ result: inout GroupResult, _ moment: Moment) {
+    mutating func removeRecord(_ groupId: String, result: inout GroupResult, moment: Moment) {
         if consumer[groupId] != nil {
-            removeEmptyConsumerGroup(groupId, &result)
+            removeEmptyConsumerGroup(groupId, result: &result)
         } else if share[groupId] != nil {
-            removeEmptyShareGroup(groupId, &result)
+            removeEmptyShareGroup(groupId, result: &result)
         } else if streams[groupId] != nil {
-            removeEmptyStreamsGroup(groupId, &result)
+            removeEmptyStreamsGroup(groupId, result: &result)
         } else {
-            emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), &result, moment)
+            emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: moment)
         }
         handleGroupChange(groupId)
     }
@@ -92,11 +94,14 @@ extension ListGroupsResponse.ListedGroup {
     /// All groups but classic ones have their type as their protocol type.
     init(_ groupId: String, type: String, protocolType: String? = nil, state: String) {
         self.init()
-        (self.groupId, groupType, self.protocolType, groupState) = (groupId, type, protocolType ?? type, state)
+        self.groupId = groupId
+        groupType = type
+        self.protocolType = protocolType ?? type
+        groupState = state
     }
 }
 
-/// The description of a group, or why there is none.
+/// One group's entry in a describe response: its description or an error.
 package protocol GroupDescription: WireStruct {
     var groupId: String { get set }
     var errorCode: ErrorCode { get set }
@@ -110,17 +115,22 @@ extension ShareGroupDescribeResponse.DescribedGroup: GroupDescription {}
 extension StreamsGroupDescribeResponse.DescribedGroup: GroupDescription {}
 
 extension GroupDescription {
-    package init(_ groupId: String, _ code: ErrorCode, _ message: String? = nil) {
+    package init(_ groupId: String, code: ErrorCode, message: String? = nil) {
         self.init()
-        (self.groupId, errorCode, errorMessage) = (groupId, code, message)
+        self.groupId = groupId
+        errorCode = code
+        errorMessage = message
     }
 }
 
-extension FormerGroup {
-    /// The description for somebody who has asked for a group of another `kind`.
+extension GroupSnapshot {
+    /// The error entry for a group that is missing or is not of the requested type `kind`.
     func notFound<Described: GroupDescription>(_ groupId: String, as kind: String) -> Described {
-        if case .missing = self { return Described(groupId, .groupIdNotFound, "Group \(groupId) not found.") }
-        return Described(groupId, .groupIdNotFound, GroupError.otherKind(groupId, than: kind).message)
+        if case .missing = self {
+            return Described(groupId, code: .groupIdNotFound, message: "Group \(groupId) not found.")
+        }
+        return Described(
+            groupId, code: .groupIdNotFound, message: GroupError.wrongGroupType(groupId, than: kind).message)
     }
 }
 

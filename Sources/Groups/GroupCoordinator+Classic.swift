@@ -1,4 +1,4 @@
-// JoinGroup, SyncGroup, Heartbeat and LeaveGroup: each goes to the group of its kind, or gets an error if there is no group.
+// Routes JoinGroup, SyncGroup, Heartbeat and LeaveGroup by group type, and rejects requests for unknown groups.
 
 import Basics
 import Bytes
@@ -6,106 +6,112 @@ package import Coordination
 package import WireProtocol
 
 extension GroupCoordinator {
-    /// The most protocols of one member. The choice of one compares those of all members.
-    private static let protocolsMax = 100
+    /// The maximum number of protocols per member. This bounds protocol selection, which compares all members' lists.
+    private static let maxProtocols = 100
 
-    /// Decides a JoinGroup request. The first one creates the group.
+    /// Handles a JoinGroup request. The first one creates the group.
     package mutating func joinGroup(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ moment: Moment
+        _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let groupId = request.groupId
-        func reject(_ code: ErrorCode) -> GroupResult { .answering(token, .error(request.memberId, code)) }
+        func reject(_ code: ErrorCode) -> GroupResult {
+            .responding(token, reply: .error(request.memberId, code: code))
+        }
         guard !groupId.isEmpty else { return reject(.invalidGroupId) }
         let timeout = Duration.milliseconds(Int64(request.sessionTimeoutMs))
-        guard timeout >= settings.sessionTimeoutMin, timeout <= settings.sessionTimeoutMax else {
+        guard timeout >= settings.minSessionTimeout, timeout <= settings.maxSessionTimeout else {
             return reject(.invalidSessionTimeout)
         }
-        guard request.protocols.count <= GroupCoordinator.protocolsMax,
-            request.protocols.reduce(0, { $0 + $1.name.utf8.count + $1.metadata.count }) <= settings.recordBytesMax
+        guard request.protocols.count <= GroupCoordinator.maxProtocols,
+            request.protocols.reduce(0, { $0 + $1.name.utf8.count + $1.metadata.count }) <= settings.maxRecordBytes
         else { return reject(.invalidRequest) }
         if consumer[groupId].map({ !$0.isEmpty }) ?? false {
             let context = context(moment)
-            changing(groupId, &result) { core, result in
-                let became = core.consumer[groupId]?.joinGroup(request, client, token, context, &result)
-                core.becomeClassic(groupId, became ?? nil, context, &result)
+            mutateGroup(groupId, result: &result) { core, result in
+                let downgraded = core.consumer[groupId]?.joinGroup(
+                    request, client: client, token: token, context: context, result: &result)
+                core.becomeClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
             }
             handleGroupChange(groupId)
             return result
         }
         let isNew = classic[groupId] == nil
         if isNew {
-            guard share[groupId] == nil, streams[groupId]?.isEmpty ?? true else { return reject(.inconsistentGroupProtocol) }
+            guard share[groupId] == nil, streams[groupId]?.isEmpty ?? true else {
+                return reject(.inconsistentGroupProtocol)
+            }
             guard request.memberId.isEmpty else { return reject(.unknownMemberId) }
-            guard hasRoom || exists(groupId) else { return reject(.coordinatorNotAvailable) }
+            guard hasCapacity || exists(groupId) else { return reject(.coordinatorNotAvailable) }
             let history = history(groupId)
-            view.keep(groupId, group(groupId))
-            removeEmptyConsumerGroup(groupId, &result)
-            removeEmptyStreamsGroup(groupId, &result)
-            classic[groupId] = ClassicGroup(id: groupId, moment)
+            committedView.savePrevious(groupId, group: group(groupId))
+            removeEmptyConsumerGroup(groupId, result: &result)
+            removeEmptyStreamsGroup(groupId, result: &result)
+            classic[groupId] = ClassicGroup(id: groupId, moment: moment)
             classic[groupId]?.history = history
         }
         let context = context(moment)
-        if isNew { applyPause(groupId, context, &result) }
+        if isNew { applyPause(groupId, context: context, result: &result) }
         let records = result.records.count
-        classic[groupId]?.join(request, client, token, context, &result)
+        classic[groupId]?.join(request, client: client, token: token, context: context, result: &result)
         if isNew, result.records.count == records { classic[groupId]?.emitCreation(&result) }
         handleGroupChange(groupId)
         return result
     }
 
-    /// Decides a SyncGroup request.
+    /// Handles a SyncGroup request.
     package mutating func syncGroup(
-        _ request: SyncGroupRequest, _ token: ReplyToken<SyncGroupResponse>, _ moment: Moment
+        _ request: SyncGroupRequest, token: ReplyToken<SyncGroupResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         if consumer[request.groupId] != nil {
             let context = context(moment)
-            consumer[request.groupId]?.syncGroup(request, token, context, &result)
+            consumer[request.groupId]?.syncGroup(request, token: token, context: context, result: &result)
             handleGroupChange(request.groupId)
             return result
         }
         guard !request.groupId.isEmpty, classic[request.groupId] != nil else {
             let code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
-            return .answering(token, SyncGroupResponse { $0.errorCode = code })
+            return .responding(token, reply: SyncGroupResponse { $0.errorCode = code })
         }
         let context = context(moment)
         if classic[request.groupId]?.awaitsAssignments(of: request.memberId) ?? false {
-            changing(request.groupId, &result) { core, result in
-                core.classic[request.groupId]?.sync(request, token, context, &result)
+            mutateGroup(request.groupId, result: &result) { core, result in
+                core.classic[request.groupId]?.sync(request, token: token, context: context, result: &result)
             }
         } else {
-            classic[request.groupId]?.sync(request, token, context, &result)
+            classic[request.groupId]?.sync(request, token: token, context: context, result: &result)
         }
         handleGroupChange(request.groupId)
         return result
     }
 
-    /// Decides a Heartbeat request.
+    /// Handles a Heartbeat request.
     package mutating func heartbeat(
-        _ request: HeartbeatRequest, _ token: ReplyToken<HeartbeatResponse>, _ moment: Moment
+        _ request: HeartbeatRequest, token: ReplyToken<HeartbeatResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         var code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
         // This is by far the most frequent request: it must copy nothing and search the group only once.
         let context = context(moment)
         if let index = classic.index(forKey: request.groupId) {
-            let (heard, deadline) = classic.values[index].heartbeat(request, moment)
-            code = heard
-            setDeadline(request.groupId, deadline)
+            let (heartbeatCode, deadline) = classic.values[index].heartbeat(request, moment: moment)
+            code = heartbeatCode
+            setDeadline(request.groupId, deadline: deadline)
         } else if consumer[request.groupId] != nil {
-            code = changing(request.groupId, &result) { core, result in
-                core.consumer[request.groupId]?.heartbeat(request, context, &result) ?? .unknownMemberId
+            code = mutateGroup(request.groupId, result: &result) { core, result in
+                core.consumer[request.groupId]?.heartbeat(request, context: context, result: &result)
+                    ?? .unknownMemberId
             }
             result.records.isEmpty ? updateDeadline(request.groupId) : handleGroupChange(request.groupId)
         }
-        result.answer(token, HeartbeatResponse { $0.errorCode = code })
+        result.respond(token, reply: HeartbeatResponse { $0.errorCode = code })
         return result
     }
 
-    /// Decides a LeaveGroup request for one or several members.
+    /// Handles a LeaveGroup request for one or several members.
     package mutating func leaveGroup(
-        _ request: LeaveGroupRequest, _ client: GroupClient, _ token: ReplyToken<LeaveGroupResponse>, _ moment: Moment
+        _ request: LeaveGroupRequest, client: GroupClient, token: ReplyToken<LeaveGroupResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let identities =
@@ -115,27 +121,27 @@ extension GroupCoordinator {
         let context = context(moment)
         if request.groupId.isEmpty {
             response.errorCode = .invalidGroupId
-        } else if let results = classic[request.groupId]?.leave(identities, context, &result) {
+        } else if let results = classic[request.groupId]?.leave(identities, context: context, result: &result) {
             response.members = results
         } else if consumer[request.groupId] != nil {
-            response.members = changing(request.groupId, &result) { core, result in
-                let left = core.consumer[request.groupId]?.leaveGroup(identities, context, &result)
-                core.becomeClassic(request.groupId, left?.classic, context, &result)
+            response.members = mutateGroup(request.groupId, result: &result) { core, result in
+                let left = core.consumer[request.groupId]?.leaveGroup(identities, context: context, result: &result)
+                core.becomeClassic(request.groupId, members: left?.classic, context: context, result: &result)
                 return left?.results ?? []
             }
         } else if streams[request.groupId] != nil {
-            response.members = changing(request.groupId, &result) { core, result in
-                core.streams[request.groupId]?.leaveGroup(identities, context, &result) ?? []
+            response.members = mutateGroup(request.groupId, result: &result) { core, result in
+                core.streams[request.groupId]?.leaveGroup(identities, context: context, result: &result) ?? []
             }
         } else {
-            response.members = identities.map { .init($0, .unknownMemberId) }
+            response.members = identities.map { .init($0, code: .unknownMemberId) }
         }
         if client.version < 3, let only = response.members.first {
             response.errorCode = only.errorCode
             response.members = []
         }
         handleGroupChange(request.groupId)
-        result.answer(token, response)
+        result.respond(token, reply: response)
         return result
     }
 }

@@ -1,7 +1,7 @@
 // Commits of offsets: which members may commit, and how large a commit may be.
 //
-// Rule: the offsets of a commit are written in one batch, or not at all. An offset whose metadata text is too long is left out;
-// any other error rejects the whole commit.
+// The offsets of a commit are written in one batch, or not at all. An offset whose metadata text is too long is left
+// out; any other error rejects the whole commit.
 
 import Basics
 import Bytes
@@ -13,48 +13,54 @@ import WireProtocol
 extension GroupCoordinator {
     /// The first version whose response can have GROUP_ID_NOT_FOUND.
     private static let firstVersionWithGroupIdNotFound: Int16 = 9
-    /// The most bytes that an offset's record has besides its texts.
+    /// The maximum size of an offset record, excluding its strings.
     private static let offsetRecordOverhead = 160
 
-    /// Decides a commit. The caller has checked that its partitions exist, and its topics have names. With `transaction` the offsets
-    /// count when that is committed.
+    /// Handles an offset commit. The caller has checked that the partitions exist and has resolved topic names. With
+    /// `transaction`, the offsets take effect only when the transaction commits.
     package mutating func commitOffsets(
-        _ commit: OffsetCommit, in transaction: OffsetTransaction? = nil, _ client: GroupClient,
-        _ token: ReplyToken<[OffsetCommit.Topic]>, _ moment: Moment
+        _ commit: OffsetCommit, in transaction: OffsetTransaction? = nil, client: GroupClient,
+        token: ReplyToken<[OffsetCommit.Topic]>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
-        let permission = permission(for: commit, isTransactional: transaction != nil, client, moment)
-        let (topics, records) = offsets(in: commit, moment)
-        if let code = commitError(permission, of: records, in: commit) { return .answering(token, topics.map { $0.refused(code) }) }
+        let permission = permission(for: commit, isTransactional: transaction != nil, client: client, moment: moment)
+        let (topics, records) = offsets(in: commit, moment: moment)
+        if let code = commitError(permission, of: records, in: commit) {
+            return .responding(token, reply: topics.map { $0.refused(code) })
+        }
         updateDeadline(commit.groupId)
-        for record in records { emit(record, ofTransaction: transaction?.producerId, &result, moment) }
+        for record in records { emit(record, ofTransaction: transaction?.producerId, result: &result, moment: moment) }
         if let transaction, !records.isEmpty {
             result.kind = .transaction(
                 producerId: transaction.producerId, epoch: transaction.epoch, permit: transaction.permit)
         }
         if commit.epoch < 0, commit.memberId.isEmpty {
-            recordOffsets(commit.groupId, "stored", commit.topics.map(\.partitions.count), by: client, moment)
+            recordOffsets(
+                commit.groupId, verb: "stored", counts: commit.topics.map(\.partitions.count), by: client,
+                moment: moment)
         }
-        result.answer(token, topics)
+        result.respond(token, reply: topics)
         return result
     }
 
     // MARK: Permission
 
     private mutating func permission(
-        for commit: OffsetCommit, isTransactional: Bool, _ client: GroupClient, _ moment: Moment
+        for commit: OffsetCommit, isTransactional: Bool, client: GroupClient, moment: Moment
     ) -> CommitPermission {
         let groupId = commit.groupId
         if classic[groupId] != nil {
             let context = context(moment)
             let code = classic[groupId]?.validateCommit(
-                commit.memberId, instance: commit.instance, generation: commit.epoch, isTransactional: isTransactional, context)
+                commit.memberId, instance: commit.instance, generation: commit.epoch, isTransactional: isTransactional,
+                context: context)
             return code.map { .rejected($0) } ?? .granted
         }
         if let group = consumer[groupId] {
             return group.validateCommit(
                 commit.memberId, instance: commit.instance, epoch: commit.epoch,
-                isTransactional: isTransactional, version: client.version, isPaused: context(moment).forGroup(groupId).isPaused)
+                isTransactional: isTransactional, version: client.version,
+                isPaused: context(moment).forGroup(groupId).isPaused)
         }
         if let group = streams[groupId] {
             return group.validateCommit(
@@ -63,8 +69,9 @@ extension GroupCoordinator {
         }
         if share[groupId] != nil { return .rejected(.groupIdNotFound) }
         // A commit without a generation needs no group: its offsets create one.
-        if commit.epoch < 0 { return hasRoom ? .granted : .rejected(.coordinatorNotAvailable) }
-        return .rejected(client.version >= GroupCoordinator.firstVersionWithGroupIdNotFound ? .groupIdNotFound : .illegalGeneration)
+        if commit.epoch < 0 { return hasCapacity ? .granted : .rejected(.coordinatorNotAvailable) }
+        return .rejected(
+            client.version >= GroupCoordinator.firstVersionWithGroupIdNotFound ? .groupIdNotFound : .illegalGeneration)
     }
 
     private func commitError(
@@ -74,36 +81,38 @@ extension GroupCoordinator {
         case .rejected(let code): return code
         case .granted: break
         case .perPartition(let code):
-            guard records.allSatisfy({ isFresh($0, commit) }) else { return code }
+            guard records.allSatisfy({ isEpochValid($0, commit: commit) }) else { return code }
         }
         let perRecord = GroupCoordinator.offsetRecordOverhead + commit.groupId.utf8.count
-        let sizeMax = commit.topics.reduce(0) { size, topic in
+        let maxSize = commit.topics.reduce(0) { size, topic in
             topic.partitions.reduce(size) { $0 + perRecord + topic.name.utf8.count + $1.metadata.utf8.count }
         }
-        return settings.fits(records, sizeMax: sizeMax) ? nil : .invalidCommitOffsetSize
+        return settings.fits(records, maxSize: maxSize) ? nil : .invalidCommitOffsetSize
     }
 
     /// Whether a member of a consumer or streams group may still commit for this partition in the epoch that it names.
-    private func isFresh(_ record: GroupRecord, _ commit: OffsetCommit) -> Bool {
+    private func isEpochValid(_ record: GroupRecord, commit: OffsetCommit) -> Bool {
         guard case .offset(let key, let value?) = record else { return true }
-        let (memberId, epoch) = (commit.memberId, commit.epoch)
-        return consumer[commit.groupId]?.mayCommit(value.topicId, key.partition, by: memberId, epoch: epoch)
-            ?? streams[commit.groupId]?.mayCommit(key.topic, key.partition, by: memberId, epoch: epoch) ?? true
+        let memberId = commit.memberId
+        let epoch = commit.epoch
+        return consumer[commit.groupId]?.mayCommit(value.topicId, partition: key.partition, by: memberId, epoch: epoch)
+            ?? streams[commit.groupId]?.mayCommit(key.topic, partition: key.partition, by: memberId, epoch: epoch)
+            ?? true
     }
 
-    // MARK: What is committed
+    // MARK: Offset records
 
     /// The result of a commit that is accepted, and its records.
-    private func offsets(in commit: OffsetCommit, _ moment: Moment) -> ([OffsetCommit.Topic], [GroupRecord]) {
+    private func offsets(in commit: OffsetCommit, moment: Moment) -> ([OffsetCommit.Topic], [GroupRecord]) {
         var topics = commit.topics
         var records: [GroupRecord] = []
-        let expiry = GroupCoordinator.expiry(of: commit, moment)
+        let expiry = GroupCoordinator.expiry(of: commit, moment: moment)
         for (topicIndex, topic) in commit.topics.enumerated() {
-            // The commit may be for a deleted topic with the same name: its topic id counts, if it has one.
+            // Prefer the request's topic ID, because the commit may be for a deleted topic with the same name.
             let topicId = topic.id == .zero ? image.topicIds[topic.name] ?? .zero : topic.id
             for (index, partition) in topic.partitions.enumerated() {
                 // Kafka counts UTF-16 code units.
-                guard partition.metadata.utf16.count <= settings.offsetMetadataBytesMax else {
+                guard partition.metadata.utf16.count <= settings.maxOffsetMetadataBytes else {
                     topics[topicIndex].partitions[index].error = .offsetMetadataTooLarge
                     continue
                 }
@@ -126,23 +135,25 @@ extension GroupCoordinator {
         return (topics, records)
     }
 
-    /// When the offsets expire, in milliseconds of the wall clock; -1 if the retention of the group counts.
-    private static func expiry(of commit: OffsetCommit, _ moment: Moment) -> Int64 {
+    /// The offsets' expiry time in wall-clock milliseconds, or -1 if the group's retention applies.
+    private static func expiry(of commit: OffsetCommit, moment: Moment) -> Int64 {
         guard commit.retentionMs >= 0 else { return -1 }
-        let (sum, isTooFar) = moment.wallClock.milliseconds.addingReportingOverflow(commit.retentionMs)
-        return isTooFar ? .max : sum
+        let (sum, didOverflow) = moment.wallClock.milliseconds.addingReportingOverflow(commit.retentionMs)
+        return didOverflow ? .max : sum
     }
 }
 
 extension GroupSettings {
-    /// Whether `records` fit into one batch of the topic. `sizeMax` is an upper bound of their size without compression.
-    func fits(_ records: [GroupRecord], sizeMax: Int) -> Bool {
-        if records.isEmpty || sizeMax <= recordBytesMax { return true }
+    /// Whether `records` fit into one batch of the topic. `maxSize` is an upper bound of their size without
+    /// compression.
+    func fits(_ records: [GroupRecord], maxSize: Int) -> Bool {
+        if records.isEmpty || maxSize <= maxRecordBytes { return true }
         let batch = RecordBatch(
-            plain: records.map(\.plain), at: .zero, epoch: .none, timestamp: Timestamp(milliseconds: 0), isControl: false)
-        if batch.bytes.count <= recordBytesMax { return true }
+            plain: records.map(\.plain), at: .zero, epoch: .none, timestamp: Timestamp(milliseconds: 0),
+            isControl: false)
+        if batch.bytes.count <= maxRecordBytes { return true }
         guard compression != .none else { return false }
         let compressed = try? batch.recompressed(compression, level: nil, expansionLimit: .max)
-        return compressed.map { $0.count <= recordBytesMax } ?? false
+        return compressed.map { $0.count <= maxRecordBytes } ?? false
     }
 }

@@ -1,7 +1,8 @@
-// Consumer groups in the coordinator (KIP-848): heartbeats, descriptions, and conversions between the two kinds of groups.
+// Consumer groups in the coordinator (KIP-848): heartbeats, descriptions, and conversions between the two kinds of
+// groups.
 //
-// Rule: a group is of one kind at a time. A group without members changes its kind when a member of the other kind joins. A group
-// with members is converted (`ClassicMembers`), and its waiting requests get REBALANCE_IN_PROGRESS.
+// A group is of one kind at a time. A group without members changes its kind when a member of the other kind joins. A
+// group with members is converted (`ClassicMembers`), and its waiting requests get REBALANCE_IN_PROGRESS.
 
 import Basics
 import Bytes
@@ -9,7 +10,7 @@ package import Coordination
 package import WireProtocol
 
 extension GroupRecord {
-    /// The id of the consumer group of the record, and whether the record is a tombstone.
+    /// The ID of the consumer group of the record, and whether the record is a tombstone.
     var consumerGroup: (id: String, isTombstone: Bool)? {
         switch self {
         case .consumerGroup(let key, let value): (key.groupId, value == nil)
@@ -27,34 +28,37 @@ extension GroupRecord {
 extension GroupCoordinator {
     // MARK: Replay
 
-    /// Applies a record of a consumer group. It replaces a classic group with the same id, which has only offsets or was
-    /// converted.
+    /// Applies a record of a consumer group. It replaces a classic group with the same ID, which has only offsets or
+    /// was converted.
     mutating func replayConsumer(_ record: GroupRecord) {
         guard let (groupId, isTombstone) = record.consumerGroup else { return }
         if isTombstone, consumer[groupId] == nil { return }
-        (classic[groupId], streams[groupId]) = (nil, nil)
+        classic[groupId] = nil
+        streams[groupId] = nil
         consumer[groupId, default: ConsumerGroup(id: groupId)].replay(record)
         if consumer[groupId]?.isDeleted ?? false { consumer[groupId] = nil }
     }
 
     // MARK: Heartbeat
 
-    /// Decides a ConsumerGroupHeartbeat request. The first one creates the group.
+    /// Handles a ConsumerGroupHeartbeat request. The first one creates the group.
     package mutating func consumerGroupHeartbeat(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
-        _ moment: Moment
+        _ request: ConsumerGroupHeartbeatRequest, client: GroupClient,
+        token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let groupId = request.groupId
         let context = context(moment)
-        changing(groupId, &result) { core, result in
+        mutateGroup(groupId, result: &result) { core, result in
             if core.consumer[groupId] != nil {
-                let became = core.consumer[groupId]?.heartbeat(request, client, token, context, &result)
-                core.becomeClassic(groupId, became ?? nil, context, &result)
+                let downgraded = core.consumer[groupId]?.heartbeat(
+                    request, client: client, token: token, context: context, result: &result)
+                core.becomeClassic(groupId, members: downgraded ?? nil, context: context, result: &result)
             } else if let group = core.classic[groupId], !group.isEmpty {
-                core.upgrade(group, request, client, token, context, &result)
+                core.upgrade(group, request: request, client: client, token: token, context: context, result: &result)
             } else {
-                core.begin(request, client, token, context, &result)
+                core.createConsumerGroup(request, client: client, token: token, context: context, result: &result)
             }
         }
         result.records.isEmpty ? updateDeadline(groupId) : handleGroupChange(groupId)
@@ -62,89 +66,95 @@ extension GroupCoordinator {
     }
 
     /// Creates a consumer group with this member, unless the request is rejected.
-    private mutating func begin(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
-        _ context: GroupContext,
-        _ result: inout GroupResult
+    private mutating func createConsumerGroup(
+        _ request: ConsumerGroupHeartbeatRequest, client: GroupClient,
+        token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        context: GroupContext,
+        result: inout GroupResult
     ) {
         let groupId = request.groupId
-        if let error = ConsumerGroup.requestError(for: request, version: client.version, context.settings) {
-            return result.answer(token, error.heartbeatResponse)
+        if let error = ConsumerGroup.requestError(for: request, version: client.version, settings: context.settings) {
+            return result.respond(token, reply: error.heartbeatResponse)
         }
         guard share[groupId] == nil, streams[groupId] == nil else {
-            return result.answer(token, GroupError.otherKind(groupId, than: "consumer").heartbeatResponse)
+            return result.respond(token, reply: GroupError.wrongGroupType(groupId, than: "consumer").heartbeatResponse)
         }
-        guard request.memberEpoch == 0, hasRoom || classic[groupId] != nil else {
+        guard request.memberEpoch == 0, hasCapacity || classic[groupId] != nil else {
             let response = ConsumerGroupHeartbeatResponse {
                 $0.errorCode = request.memberEpoch == 0 ? .coordinatorNotAvailable : .groupIdNotFound
                 $0.errorMessage = request.memberEpoch == 0 ? nil : "Consumer group \(groupId) not found."
             }
-            return result.answer(token, response)
+            return result.respond(token, reply: response)
         }
         var group = ConsumerGroup(id: groupId)
         group.history = history(groupId)
         var trial = GroupResult()
-        _ = group.heartbeat(request, client, token, context, &trial)
+        _ = group.heartbeat(request, client: client, token: token, context: context, result: &trial)
         result.replies += trial.replies
         guard !group.isNew else { return }
-        if classic[groupId] != nil { emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), &result, context.moment) }
+        if classic[groupId] != nil {
+            emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: context.moment)
+        }
         result.records += trial.records
         consumer[groupId] = group
-        applyPause(groupId, context, &result)
+        applyPause(groupId, context: context, result: &result)
     }
 
     // MARK: Conversion
 
     private mutating func upgrade(
-        _ group: ClassicGroup, _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
-        _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
-        _ context: GroupContext, _ result: inout GroupResult
+        _ group: ClassicGroup, request: ConsumerGroupHeartbeatRequest, client: GroupClient,
+        token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        context: GroupContext, result: inout GroupResult
     ) {
         let upgraded = ConsumerGroup.upgrading(
-            group.id, group.classicMembers, request, client, token, context, after: group.history, &result)
+            group.id, classic: group.classicMembers, request: request, client: client, token: token, context: context,
+            after: group.history, result: &result)
         guard let upgraded else { return }
-        classic[group.id]?.failWaiting(.rebalanceInProgress, &result)
+        classic[group.id]?.failParkedRequests(.rebalanceInProgress, result: &result)
         classic[group.id] = nil
         consumer[group.id] = upgraded
-        applyPause(group.id, context, &result)
+        applyPause(group.id, context: context, result: &result)
     }
 
-    /// Replaces a consumer group, which has written its tombstones, by a classic group with these members. Nil changes nothing.
+    /// Replaces a consumer group, which has written its tombstones, by a classic group with these members. Nil changes
+    /// nothing.
     mutating func becomeClassic(
-        _ groupId: String, _ members: ClassicMembers?, _ context: GroupContext, _ result: inout GroupResult
+        _ groupId: String, members: ClassicMembers?, context: GroupContext, result: inout GroupResult
     ) {
         guard let members else { return }
         let history = history(groupId)
         consumer[groupId] = nil
-        let record = members.record(groupId, context.moment)
-        emit(record, &result, context.moment)
+        let record = members.record(groupId, moment: context.moment)
+        emit(record, result: &result, moment: context.moment)
         classic[groupId]?.history = history
-        classic[groupId]?.history.record(.migrated, "from the consumer protocol to the classic one", context.moment)
-        classic[groupId]?.resume(members, context, &result)
-        applyPause(groupId, context, isLoading: true, &result)
+        classic[groupId]?.history.record(
+            .migrated, reason: "from the consumer protocol to the classic one", moment: context.moment)
+        classic[groupId]?.resume(members, context: context, result: &result)
+        applyPause(groupId, context: context, isLoading: true, result: &result)
     }
 
     /// Deletes an empty consumer group, so that a classic one can replace it.
-    mutating func removeEmptyConsumerGroup(_ groupId: String, _ result: inout GroupResult) {
+    mutating func removeEmptyConsumerGroup(_ groupId: String, result: inout GroupResult) {
         guard consumer[groupId]?.isEmpty ?? false else { return }
-        view.keep(groupId, group(groupId))
+        committedView.savePrevious(groupId, group: group(groupId))
         consumer[groupId]?.delete(&result)
         consumer[groupId] = nil
     }
 
     // MARK: Description
 
-    /// Decides the part of a ConsumerGroupDescribe request for one group. The description has the committed state only.
+    /// Handles one group of a ConsumerGroupDescribe request. Only committed state is described.
     package mutating func describeConsumerGroup(
-        _ groupId: String, _ token: ReplyToken<ConsumerGroupDescribeResponse.DescribedGroup>, _ moment: Moment
+        _ groupId: String, token: ReplyToken<ConsumerGroupDescribeResponse.DescribedGroup>, moment: Moment
     ) -> GroupResult {
         let described: ConsumerGroupDescribeResponse.DescribedGroup =
             switch committedGroup(groupId) {
-            case _ where groupId.isEmpty: .init(groupId, .invalidGroupId)
+            case _ where groupId.isEmpty: .init(groupId, code: .invalidGroupId)
             case .consumer(let group): group.described(context(moment))
             case let other: other.notFound(groupId, as: "consumer")
             }
-        return .answering(token, described, isImmediate: true)
+        return .responding(token, reply: described, isImmediate: true)
     }
 }
 
@@ -164,11 +174,11 @@ extension ClassicGroup {
     }
 
     /// Responds to all waiting requests with `code`, since the group ends.
-    mutating func failWaiting(_ code: ErrorCode, _ result: inout GroupResult) {
+    mutating func failParkedRequests(_ code: ErrorCode, result: inout GroupResult) {
         for member in sortedMembers {
-            if let joining = member.joining { result.answer(joining.token, .error(member.id, code)) }
+            if let joining = member.joining { result.respond(joining.token, reply: .error(member.id, code: code)) }
             if let syncing = member.syncing {
-                result.answer(syncing, SyncGroupResponse { $0.errorCode = code })
+                result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = code })
             }
             update(member.id) {
                 $0.joining = nil
@@ -177,10 +187,11 @@ extension ClassicGroup {
         }
     }
 
-    /// Continues with the members of a consumer group: sets all protocols that they support, and starts their session timeouts.
-    mutating func resume(_ former: ClassicMembers, _ context: GroupContext, _ result: inout GroupResult) {
-        for member in former.members { setProtocols(member.id, member.protocols) }
-        for member in sortedMembers { expectHeartbeat(member.id, context.moment) }
-        if former.needsRebalance { prepareRebalance(context, &result) }
+    /// Continues with the members of a consumer group: sets all protocols that they support, and starts their session
+    /// timeouts.
+    mutating func resume(_ former: ClassicMembers, context: GroupContext, result: inout GroupResult) {
+        for member in former.members { setProtocols(member.id, protocols: member.protocols) }
+        for member in sortedMembers { expectHeartbeat(member.id, moment: context.moment) }
+        if former.needsRebalance { prepareRebalance(context, result: &result) }
     }
 }

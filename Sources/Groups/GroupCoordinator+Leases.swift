@@ -1,5 +1,5 @@
-// The coordinator's side of heartbeat leases: it grants them to the connections of members, and ends them. `HeartbeatLease`
-// explains what they are for.
+// Grants and revokes heartbeat leases. A `HeartbeatLease` lets a member's connection repeat the last heartbeat response
+// without involving the coordinator.
 
 import Basics
 package import Coordination
@@ -13,40 +13,45 @@ package struct Leased<Response: Sendable>: Sendable {
 }
 
 extension GroupCoordinator {
-    /// Decides a Heartbeat request, and grants a lease if possible.
+    /// Handles a Heartbeat request, and grants a lease if possible.
     package mutating func leasedHeartbeat(
-        _ request: HeartbeatRequest, _ token: ReplyToken<Leased<HeartbeatResponse>>, _ moment: Moment
+        _ request: HeartbeatRequest, token: ReplyToken<Leased<HeartbeatResponse>>, moment: Moment
     ) -> GroupResult {
         let plain = ReplyToken<HeartbeatResponse>(token.request)
-        var result = heartbeat(request, plain, moment)
+        var result = heartbeat(request, token: plain, moment: moment)
         guard let response = result.reply(to: plain) else { return result }
         let mayRepeat = !response.errorCode.isError && classic[request.groupId]?.state == .stable
-        let lease = mayRepeat ? grantLease(request.groupId, request.memberId, .distantFuture, result, moment) : nil
+        let lease =
+            mayRepeat
+            ? grantLease(
+                request.groupId, memberId: request.memberId, limit: .distantFuture, result: result, moment: moment)
+            : nil
         result.replaceReply(to: token, by: Leased(response: response, lease: lease))
         return result
     }
 
-    /// Decides a ConsumerGroupHeartbeat request, and grants a lease if possible.
+    /// Handles a ConsumerGroupHeartbeat request, and grants a lease if possible.
     package mutating func leasedHeartbeat(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
-        _ token: ReplyToken<Leased<ConsumerGroupHeartbeatResponse>>, _ moment: Moment
+        _ request: ConsumerGroupHeartbeatRequest, client: GroupClient,
+        token: ReplyToken<Leased<ConsumerGroupHeartbeatResponse>>, moment: Moment
     ) -> GroupResult {
         let plain = ReplyToken<ConsumerGroupHeartbeatResponse>(token.request)
-        var result = consumerGroupHeartbeat(request, client, plain, moment)
+        var result = consumerGroupHeartbeat(request, client: client, token: plain, moment: moment)
         guard let response = result.reply(to: plain) else { return result }
         var reply = Leased(response: response)
         let mayRepeat = !response.errorCode.isError && response.assignment == nil && response.memberEpoch > 0
         // The lease ends when the group next checks its topics.
         if mayRepeat, let group = consumer[request.groupId], group.hasNoPendingWork, let limit = group.refreshAt {
-            reply.lease = grantLease(request.groupId, request.memberId, limit, result, moment)
+            reply.lease = grantLease(
+                request.groupId, memberId: request.memberId, limit: limit, result: result, moment: moment)
         }
         result.replaceReply(to: token, by: reply)
         return result
     }
 
-    /// Returns nil if the heartbeat has done more than to get its response.
+    /// Returns nil if the heartbeat wrote records or completed other requests.
     mutating func grantLease(
-        _ groupId: String, _ memberId: String, _ limit: Instant, _ result: GroupResult, _ moment: Moment
+        _ groupId: String, memberId: String, limit: Instant, result: GroupResult, moment: Moment
     ) -> HeartbeatLease? {
         guard result.records.isEmpty, result.replies.count == 1 else { return nil }
         let lease = HeartbeatLease(heardAt: moment.now, limit: limit)
@@ -61,27 +66,30 @@ extension GroupCoordinator {
         recordLeasedHeartbeats(ended, of: groupId) { $0.end() }
     }
 
-    /// Records the heartbeats that have come by leases until now. The leases continue.
+    /// Records the heartbeats that connections have answered under leases. The leases stay valid.
     mutating func recordLeasedHeartbeats(of groupId: String) {
-        if let granted = leases[groupId] { recordLeasedHeartbeats(granted, of: groupId, \.lastHeartbeat) }
+        if let granted = leases[groupId] {
+            recordLeasedHeartbeats(granted, of: groupId, lastHeartbeat: \.lastHeartbeat)
+        }
     }
 
-    /// Whether a timeout has really passed in a group whose deadline has come. Heartbeats by leases may have postponed it; then
-    /// the leases continue.
-    mutating func isDue(_ groupId: String, _ now: Instant) -> Bool {
+    /// Whether a timeout has really passed in a group whose deadline has come. Heartbeats by leases may have postponed
+    /// it; then the leases continue.
+    mutating func isDue(_ groupId: String, now: Instant) -> Bool {
         recordLeasedHeartbeats(of: groupId)
-        return classic[groupId]?.deadlines.isDue(now) ?? consumer[groupId]?.isDue(now) ?? streams[groupId]?.isDue(now) ?? true
+        return classic[groupId]?.deadlines.isDue(now) ?? consumer[groupId]?.isDue(now) ?? streams[groupId]?.isDue(now)
+            ?? true
     }
 
     private mutating func recordLeasedHeartbeats(
-        _ leases: [String: HeartbeatLease], of groupId: String, _ lastHeartbeat: (HeartbeatLease) -> Instant?
+        _ leases: [String: HeartbeatLease], of groupId: String, lastHeartbeat: (HeartbeatLease) -> Instant?
     ) {
         let settings = settings.forGroup(groupId, in: image)
         for (memberId, lease) in leases.sorted(by: { $0.key < $1.key }) {
             guard let last = lastHeartbeat(lease) else { continue }
             classic[groupId]?.recordHeartbeat(memberId, at: last)
-            consumer[groupId]?.recordHeartbeat(memberId, at: last, settings)
-            streams[groupId]?.recordHeartbeat(memberId, at: last, settings)
+            consumer[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
+            streams[groupId]?.recordHeartbeat(memberId, at: last, settings: settings)
         }
     }
 
@@ -101,17 +109,17 @@ extension ClassicGroup {
 }
 
 extension ConsumerGroup {
-    fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, _ settings: GroupSettings) {
+    fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, settings: GroupSettings) {
         guard let member = members[memberId], member.classic == nil else { return }
-        timers.postpone(.session, memberId, until: instant + settings.consumer.sessionTimeout)
+        timers.postpone(.session, memberId: memberId, until: instant + settings.consumer.sessionTimeout)
         history.recordHeartbeat(memberId, at: instant)
     }
 }
 
 extension StreamsGroup {
-    fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, _ settings: GroupSettings) {
+    fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, settings: GroupSettings) {
         guard members[memberId] != nil else { return }
-        timers.postpone(.session, memberId, until: instant + settings.streams.sessionTimeout)
+        timers.postpone(.session, memberId: memberId, until: instant + settings.streams.sessionTimeout)
         history.recordHeartbeat(memberId, at: instant)
     }
 }

@@ -1,5 +1,5 @@
-// OffsetFetch and OffsetDelete. The caller has replaced topic ids by names, and does the reverse with the response. OffsetCommit
-// is in `GroupCoordinator+Commit`.
+// OffsetFetch and OffsetDelete. The caller has replaced topic IDs by names, and does the reverse with the response.
+// OffsetCommit is in `GroupCoordinator+Commit`.
 
 import Basics
 import ClusterImage
@@ -9,28 +9,28 @@ package import WireProtocol
 extension GroupCoordinator {
     // MARK: Fetch
 
-    /// Decides the part of an OffsetFetch request for one group. With `requiresStable` a partition with a pending transactional
-    /// offset gets UNSTABLE_OFFSET_COMMIT (KIP-447), and the response waits for uncommitted offset records. Without it the
-    /// response has the committed offsets, and is sent at once.
+    /// Handles one group of an OffsetFetch request. With `requiresStable` a partition with a pending transactional
+    /// offset gets UNSTABLE_OFFSET_COMMIT (KIP-447), and the response waits for uncommitted offset records. Without it
+    /// the response has the committed offsets, and is sent immediately.
     package mutating func fetchOffsets(
-        _ asked: OffsetFetchRequest.OffsetFetchRequestGroup, requiresStable: Bool,
-        _ token: ReplyToken<OffsetFetchResponse.OffsetFetchResponseGroup>,
-        _ moment: Moment
+        _ requested: OffsetFetchRequest.OffsetFetchRequestGroup, requiresStable: Bool,
+        token: ReplyToken<OffsetFetchResponse.OffsetFetchResponseGroup>,
+        moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         var response = OffsetFetchResponse.OffsetFetchResponseGroup()
-        response.groupId = asked.groupId
-        let group = requiresStable ? group(asked.groupId) : committedGroup(asked.groupId)
-        if let code = group.validateFetch(asked.memberId, epoch: asked.memberEpoch) {
+        response.groupId = requested.groupId
+        let group = requiresStable ? group(requested.groupId) : committedGroup(requested.groupId)
+        if let code = group.validateFetch(requested.memberId, epoch: requested.memberEpoch) {
             response.errorCode = code
             result.isImmediate = !requiresStable
-            result.answer(token, response)
+            result.respond(token, reply: response)
             return result
         }
-        result.isImmediate = !requiresStable || isStable(asked)
-        let known = requiresStable ? offsets[asked.groupId] : committedOffsets(of: asked.groupId)
+        result.isImmediate = !requiresStable || isStable(requested)
+        let known = requiresStable ? offsets[requested.groupId] : committedOffsets(of: requested.groupId)
         let topics =
-            asked.topics
+            requested.topics
             ?? known.keys.sorted().map { name in
                 OffsetFetchRequest.OffsetFetchRequestTopics {
                     $0.name = name
@@ -43,14 +43,18 @@ extension GroupCoordinator {
                 $0.name = topic.name
                 $0.topicId = topic.topicId
                 $0.partitions = topic.partitionIndexes.map { index in
-                    let isUnstable = requiresStable && offsets.isPending(asked.groupId, topic.name, index)
+                    let isUnstable =
+                        requiresStable && offsets.isPending(requested.groupId, topic: topic.name, partition: index)
                     let found = known[topic.name]?[index].flatMap { $0.isOf(topic.topicId) ? $0 : nil }
-                    return fetched(index, isUnstable ? nil : found, isUnstable ? .unstableOffsetCommit : .none)
+                    return fetched(
+                        index, found: isUnstable ? nil : found, code: isUnstable ? .unstableOffsetCommit : .none)
                 }
             }
         }
-        assert(!requiresStable || !result.isImmediate || hasOnlyCommitted(response), "a response has only committed offsets")
-        result.answer(token, response)
+        assert(
+            !requiresStable || !result.isImmediate || hasOnlyCommitted(response),
+            "a response has only committed offsets")
+        result.respond(token, reply: response)
         return result
     }
 
@@ -59,22 +63,23 @@ extension GroupCoordinator {
         let committed = committedOffsets(of: response.groupId)
         return response.topics.allSatisfy { topic in
             topic.partitions.allSatisfy { found in
-                found.committedOffset < 0 || found.committedOffset == committed[topic.name]?[found.partitionIndex]?.offset
+                found.committedOffset < 0
+                    || found.committedOffset == committed[topic.name]?[found.partitionIndex]?.offset
             }
         }
     }
 
     /// Whether none of the requested offsets has an uncommitted change.
-    private func isStable(_ asked: OffsetFetchRequest.OffsetFetchRequestGroup) -> Bool {
-        let uncommitted = uncommittedPartitions(of: asked.groupId)
-        guard !uncommitted.isEmpty, let topics = asked.topics else { return uncommitted.isEmpty }
+    private func isStable(_ requested: OffsetFetchRequest.OffsetFetchRequestGroup) -> Bool {
+        let uncommitted = uncommittedPartitions(of: requested.groupId)
+        guard !uncommitted.isEmpty, let topics = requested.topics else { return uncommitted.isEmpty }
         return topics.allSatisfy { topic in
             topic.partitionIndexes.allSatisfy { !uncommitted.contains(TopicPartition(topic.name, $0)) }
         }
     }
 
     private func fetched(
-        _ index: Int32, _ found: CommittedOffset?, _ code: ErrorCode
+        _ index: Int32, found: CommittedOffset?, code: ErrorCode
     ) -> OffsetFetchResponse.OffsetFetchResponsePartitions {
         OffsetFetchResponse.OffsetFetchResponsePartitions {
             $0.partitionIndex = index
@@ -87,14 +92,14 @@ extension GroupCoordinator {
 
     // MARK: Deletion
 
-    /// Decides an OffsetDelete request (KIP-496). The caller has checked that its topics and partitions exist.
+    /// Handles an OffsetDelete request (KIP-496). The caller has checked that its topics and partitions exist.
     package mutating func deleteOffsets(
-        _ request: OffsetDeleteRequest, _ client: GroupClient, _ token: ReplyToken<OffsetDeleteResponse>, _ moment: Moment
+        _ request: OffsetDeleteRequest, client: GroupClient, token: ReplyToken<OffsetDeleteResponse>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         var response = OffsetDeleteResponse()
         response.errorCode = deletionError(for: request)
-        guard response.errorCode == .none else { return .answering(token, response) }
+        guard response.errorCode == .none else { return .responding(token, reply: response) }
         for topic in request.topics {
             let isSubscribed = isSubscribed(request.groupId, to: topic.name)
             var done = OffsetDeleteResponse.OffsetDeleteResponseTopic()
@@ -106,11 +111,12 @@ extension GroupCoordinator {
                         $0.partitionIndex = index
                         $0.errorCode = isSubscribed ? .groupSubscribedToTopic : .none
                     })
-                let isThere =
-                    offsets.offset(request.groupId, topic.name, index) != nil
-                    || offsets.isPending(request.groupId, topic.name, index)
-                if !isSubscribed, isThere {
-                    removeOffset(request.groupId, TopicPartition(topic.name, index), &result, moment)
+                let hasOffset =
+                    offsets.offset(request.groupId, topic: topic.name, partition: index) != nil
+                    || offsets.isPending(request.groupId, topic: topic.name, partition: index)
+                if !isSubscribed, hasOffset {
+                    removeOffset(
+                        request.groupId, id: TopicPartition(topic.name, index), result: &result, moment: moment)
                 }
             }
             classic[request.groupId]?.history.recordDeletion(of: topic.name)
@@ -118,8 +124,10 @@ extension GroupCoordinator {
             streams[request.groupId]?.history.recordDeletion(of: topic.name)
             response.topics.append(done)
         }
-        recordOffsets(request.groupId, "deleted", request.topics.map(\.partitions.count), by: client, moment)
-        result.answer(token, response)
+        recordOffsets(
+            request.groupId, verb: "deleted", counts: request.topics.map(\.partitions.count), by: client, moment: moment
+        )
+        result.respond(token, reply: response)
         return result
     }
 
@@ -137,8 +145,8 @@ extension GroupCoordinator {
     }
 }
 
-extension FormerGroup {
-    /// Why a sender with this member id and epoch may not fetch offsets; nil if it may.
+extension GroupSnapshot {
+    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
     fileprivate func validateFetch(_ memberId: String?, epoch: Int32) -> ErrorCode? {
         switch self {
         case .consumer(let group): group.validateFetch(memberId, epoch: epoch)
@@ -150,5 +158,5 @@ extension FormerGroup {
 
 extension CommittedOffset {
     /// Whether the offset is of the requested topic, and not of another one with the same name.
-    fileprivate func isOf(_ asked: Uuid) -> Bool { topicId == .zero || asked == .zero || topicId == asked }
+    fileprivate func isOf(_ requested: Uuid) -> Bool { topicId == .zero || requested == .zero || topicId == requested }
 }

@@ -13,40 +13,47 @@ extension GroupCoordinator {
         return classic[groupId]?.history ?? consumer[groupId]?.history ?? share[groupId]?.history ?? GroupHistory()
     }
 
-    mutating func recordEvent(_ groupId: String, _ kind: GroupEvent.Kind, _ reason: String, _ moment: Moment) {
-        classic[groupId]?.history.record(kind, reason, moment)
-        consumer[groupId]?.history.record(kind, reason, moment)
-        streams[groupId]?.history.record(kind, reason, moment)
+    mutating func recordEvent(_ groupId: String, kind: GroupEvent.Kind, reason: String, moment: Moment) {
+        classic[groupId]?.history.record(kind, reason: reason, moment: moment)
+        consumer[groupId]?.history.record(kind, reason: reason, moment: moment)
+        streams[groupId]?.history.record(kind, reason: reason, moment: moment)
     }
 
-    /// Records that a client which is no member has changed offsets. A group that only stores offsets has no history.
+    /// Records that a non-member changed offsets. A group that only stores offsets has no history.
     mutating func recordOffsets(
-        _ groupId: String, _ verb: String, _ counts: [Int], by client: GroupClient, _ moment: Moment
+        _ groupId: String, verb: String, counts: [Int], by client: GroupClient, moment: Moment
     ) {
-        guard consumer[groupId] != nil || streams[groupId] != nil || classic[groupId]?.protocolType != nil else { return }
+        guard consumer[groupId] != nil || streams[groupId] != nil || classic[groupId]?.protocolType != nil else {
+            return
+        }
         let count = counts.reduce(0, +)
-        recordEvent(groupId, .offsetsSet, "client \(client.id) at \(client.host) \(verb) \(count) offsets", moment)
+        recordEvent(
+            groupId, kind: .offsetsSet, reason: "client \(client.id) at \(client.host) \(verb) \(count) offsets",
+            moment: moment)
     }
 
-    /// Returns the recent events of a group, and the time since the last heartbeat of each member. The response includes
-    /// uncommitted changes and does not wait, since people ask for it when a group is stuck.
-    package mutating func explain(_ groupId: String, _ token: ReplyToken<GroupExplanation?>, _ moment: Moment) -> GroupResult {
+    /// Returns the recent events of a group, and the time since the last heartbeat of each member. The response
+    /// includes uncommitted changes and does not wait, because operators request it when a group is stuck.
+    package mutating func explain(_ groupId: String, token: ReplyToken<GroupExplanation?>, moment: Moment)
+        -> GroupResult
+    {
         recordLeasedHeartbeats(of: groupId)
         let context = context(moment).forGroup(groupId)
         var explanation =
-            classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context) ?? share[groupId]?.explained(context)
+            classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context)
+            ?? share[groupId]?.explained(context)
         if let group = streams[groupId] { explanation = group.explained(context) }
-        explanation?.progress = progress(of: groupId, moment)
-        return .answering(token, explanation, isImmediate: true)
+        explanation?.progress = progress(of: groupId, moment: moment)
+        return .responding(token, reply: explanation, isImmediate: true)
     }
 
-    /// The time since each committed offset has changed, and since members read topics without one. A response has room for a limited
-    /// number.
-    private func progress(of groupId: String, _ moment: Moment) -> [TopicPartition: Duration] {
+    /// The time since each committed offset last changed or, for topics without commits, since members started
+    /// consuming. Limited to `GroupExplanation.maxProgress` entries.
+    private func progress(of groupId: String, moment: Moment) -> [TopicPartition: Duration] {
         var found: [TopicPartition: Duration] = [:]
         for (topic, partitions) in offsets[groupId].sorted(by: { $0.key < $1.key }) {
             for (partition, offset) in partitions.sorted(by: { $0.key < $1.key }) {
-                guard found.count < GroupExplanation.progressMax else { return found }
+                guard found.count < GroupExplanation.maxProgress else { return found }
                 let age = moment.wallClock.milliseconds - offset.progressTime.milliseconds
                 found[TopicPartition(topic, partition)] = .milliseconds(max(0, age))
             }
@@ -54,11 +61,12 @@ extension GroupCoordinator {
         let history = history(groupId)
         guard let since = history.readingSince else { return found }
         var topics = classic[groupId]?.subscribedTopics ?? Set((consumer[groupId]?.subscribedTopics ?? [:]).keys)
-        if let group = streams[groupId], !group.isEmpty { topics = Set(group.readers.keys) }
+        if let group = streams[groupId], !group.isEmpty { topics = Set(group.subtopologiesByTopic.keys) }
         for topic in (topics.isEmpty ? history.formerTopics : topics).sorted() where offsets[groupId][topic] == nil {
             for partition in (image.topic(named: topic)?.partitions ?? [:]).keys.sorted() {
-                guard found.count < GroupExplanation.progressMax else { return found }
-                found[TopicPartition(topic, partition)] = .milliseconds(max(0, moment.wallClock.milliseconds - since.milliseconds))
+                guard found.count < GroupExplanation.maxProgress else { return found }
+                found[TopicPartition(topic, partition)] = .milliseconds(
+                    max(0, moment.wallClock.milliseconds - since.milliseconds))
             }
         }
         return found
@@ -68,23 +76,26 @@ extension GroupCoordinator {
 
     /// Applies the pause in the group's configuration.
     mutating func applyPause(
-        _ groupId: String, _ context: GroupContext, isLoading: Bool = false, _ result: inout GroupResult
+        _ groupId: String, context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
-        classic[groupId]?.applyPause(context, isLoading: isLoading, &result)
+        classic[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
         streams[groupId]?.applyPause(context.forGroup(groupId))
         guard consumer[groupId] != nil else { return }
-        changing(groupId, &result) { core, result in
-            core.consumer[groupId]?.applyPause(context, isLoading: isLoading, &result)
+        mutateGroup(groupId, result: &result) { core, result in
+            core.consumer[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
         }
     }
 
     /// Applies the configurations of `groups`, which have changed since `before`.
-    mutating func applyConfigurations(of groups: [String], from before: ClusterImage, _ moment: Moment, _ result: inout GroupResult)
-    {
+    mutating func applyConfigurations(
+        of groups: [String], from before: ClusterImage, moment: Moment, result: inout GroupResult
+    ) {
         let context = context(moment)
         for groupId in groups where exists(groupId) {
-            if before.hasSingleActive(groupId) != image.hasSingleActive(groupId) { reassignShare(groupId, &result) }
-            applyPause(groupId, context, &result)
+            if before.hasSingleActive(groupId) != image.hasSingleActive(groupId) {
+                reassignShare(groupId, result: &result)
+            }
+            applyPause(groupId, context: context, result: &result)
             handleGroupChange(groupId)
             result.endPart()
         }
@@ -99,12 +110,15 @@ extension ClassicGroup {
             members: sortedMembers.map { member in
                 GroupExplanation.Member(
                     // A member with a waiting request sends no heartbeats.
-                    id: member.id, silence: member.isWaiting ? .zero : history.silence(of: member.id, context.moment),
-                    sessionTimeout: .milliseconds(Int64(member.sessionTimeout)), isAwaited: awaits(member, context))
+                    id: member.id,
+                    heartbeatAge: member.isWaiting
+                        ? .zero : history.heartbeatAge(of: member.id, moment: context.moment),
+                    sessionTimeout: .milliseconds(Int64(member.sessionTimeout)),
+                    isAwaited: awaits(member, context: context))
             })
     }
 
-    private func awaits(_ member: ClassicMember, _ context: GroupContext) -> Bool {
+    private func awaits(_ member: ClassicMember, context: GroupContext) -> Bool {
         switch state {
         case .preparingRebalance: member.joining == nil
         case .completingRebalance: member.syncing == nil
@@ -122,8 +136,8 @@ extension ConsumerGroup {
             events: history.events,
             members: sortedMembers.map { member in
                 GroupExplanation.Member(
-                    id: member.id, silence: history.silence(of: member.id, context.moment),
-                    sessionTimeout: sessionTimeout(of: member, context),
+                    id: member.id, heartbeatAge: history.heartbeatAge(of: member.id, moment: context.moment),
+                    sessionTimeout: sessionTimeout(of: member, context: context),
                     isAwaited: awaited.contains(member.id))
             })
     }

@@ -1,8 +1,8 @@
-// Share groups in the coordinator (KIP-932): heartbeats, descriptions, and changes of the states that the share coordinator has
-// for a group.
+// Share groups in the group coordinator (KIP-932): heartbeats, descriptions, and changes to the share-partition state
+// that the share coordinator stores.
 //
-// Rule: a group never changes from or to a share group, not even an empty one. The group first writes what it wants, then asks
-// the share coordinator, then writes that it is done: a new coordinator finds what is half done and goes on.
+// A group is never converted to or from a share group, even when empty. A state change first records its intent, then
+// calls the share coordinator, then records completion, so a new coordinator can resume unfinished changes.
 
 package import Basics
 import ClusterImage
@@ -10,7 +10,7 @@ package import Coordination
 package import WireProtocol
 
 extension GroupRecord {
-    /// The id of the share group of the record, and whether the record is a tombstone.
+    /// The ID of the share group of the record, and whether the record is a tombstone.
     var shareGroup: (id: String, isTombstone: Bool)? {
         switch self {
         case .shareGroup(let key, let value): (key.groupId, value == nil)
@@ -35,49 +35,53 @@ extension GroupCoordinator {
 
     // MARK: Members
 
-    /// Decides a ShareGroupHeartbeat request. The first one creates the group. The reply may ask for an initialization, whose
-    /// result `endShareInitialization` handles.
+    /// Handles a ShareGroupHeartbeat request. The first one creates the group. The reply may ask for an initialization,
+    /// whose result `endShareInitialization` handles.
     package mutating func shareGroupHeartbeat(
-        _ request: ShareGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ShareHeartbeatReply>, _ moment: Moment
+        _ request: ShareGroupHeartbeatRequest, client: GroupClient, token: ReplyToken<ShareHeartbeatReply>,
+        moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         do throws(GroupError) {
-            if let error = ShareGroup.requestError(for: request, settings) { throw error }
+            if let error = ShareGroup.requestError(for: request, settings: settings) { throw error }
             let groupId = request.groupId
             let known = share[groupId]
             try checkShareGroup(groupId, mayBeNew: request.memberEpoch == ShareGroupMember.joining)
             var group = known ?? ShareGroup(id: groupId)
             let count = result.records.count
-            // The array of the class must not keep the group, or each change copies it.
+            // Remove the group from the dictionary, or each mutation would trigger a copy-on-write.
             share[groupId] = nil
             defer {
                 if known != nil || result.records.count > count { share[groupId] = group }
                 if result.records.count > count { sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId) }
                 handleGroupChange(groupId)
             }
-            let (response, initialization) = try group.heartbeat(request, client, context(moment), &result)
-            if result.records.count > count { view.keep(groupId, known.map { .share($0.withoutTimers) } ?? .missing) }
-            result.answer(token, ShareHeartbeatReply(response: response, initialization: initialization))
+            let (response, initialization) = try group.heartbeat(
+                request, client: client, context: context(moment), result: &result)
+            if result.records.count > count {
+                committedView.savePrevious(groupId, group: known.map { .share($0.withoutTimers) } ?? .missing)
+            }
+            result.respond(token, reply: ShareHeartbeatReply(response: response, initialization: initialization))
         } catch {
             let response = ShareGroupHeartbeatResponse {
                 $0.errorCode = error.code
                 $0.errorMessage = error.message
             }
-            result.answer(token, ShareHeartbeatReply(response: response))
+            result.respond(token, reply: ShareHeartbeatReply(response: response))
         }
         return result
     }
 
     private func checkShareGroup(_ groupId: String, mayBeNew: Bool) throws(GroupError) {
         guard share[groupId] == nil else { return }
-        guard !exists(groupId) else { throw .otherKind(groupId, than: "share") }
-        guard mayBeNew else { throw GroupError(.groupIdNotFound, "Share group \(groupId) not found.") }
-        guard hasRoom else { throw GroupError(.coordinatorNotAvailable) }
+        guard !exists(groupId) else { throw .wrongGroupType(groupId, than: "share") }
+        guard mayBeNew else { throw GroupError(.groupIdNotFound, message: "Share group \(groupId) not found.") }
+        guard hasCapacity else { throw GroupError(.coordinatorNotAvailable) }
     }
 
-    /// Changes a share group, and keeps its former state if that writes records.
+    /// Changes a share group, and keeps its previous state if that writes records.
     mutating func changeShare(
-        _ groupId: String, _ result: inout GroupResult, _ change: (inout ShareGroup, inout GroupResult) -> Void
+        _ groupId: String, result: inout GroupResult, change: (inout ShareGroup, inout GroupResult) -> Void
     ) {
         guard let before = share[groupId] else { return }
         let count = result.records.count
@@ -85,133 +89,144 @@ extension GroupCoordinator {
         change(&group, &result)
         share[groupId] = group.isDeleted ? nil : group
         sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId)
-        if result.records.count > count { view.keep(groupId, .share(before.withoutTimers)) }
+        if result.records.count > count { committedView.savePrevious(groupId, group: .share(before.withoutTimers)) }
         handleGroupChange(groupId)
         result.endPart()
     }
 
-    mutating func shareTopicsChanged(_ changes: TopicChanges, _ result: inout GroupResult, _ moment: Moment) {
+    mutating func shareTopicsChanged(_ changes: TopicChanges, result: inout GroupResult, moment: Moment) {
         let image = image
         for groupId in sharesByTopic.groups(of: changes.names) {
-            changeShare(groupId, &result) { $0.topicsChanged(changes, image, &$1) }
+            changeShare(groupId, result: &result) { $0.topicsChanged(changes, image: image, result: &$1) }
         }
     }
 
     /// Lets the next heartbeat make another assignment.
-    mutating func reassignShare(_ groupId: String, _ result: inout GroupResult) {
-        changeShare(groupId, &result) { if !$0.isEmpty { $0.emitEpoch($0.nextEpoch, hash: $0.metadataHash, &$1) } }
+    mutating func reassignShare(_ groupId: String, result: inout GroupResult) {
+        changeShare(groupId, result: &result) {
+            if !$0.isEmpty { $0.emitEpoch($0.nextEpoch, hash: $0.metadataHash, result: &$1) }
+        }
     }
 
     // MARK: Description
 
-    /// Decides the part of a ShareGroupDescribe request for one group. The description has the committed state only.
+    /// Handles one group of a ShareGroupDescribe request. Only committed state is described.
     package mutating func describeShareGroup(
-        _ groupId: String, _ token: ReplyToken<ShareGroupDescribeResponse.DescribedGroup>, _ moment: Moment
+        _ groupId: String, token: ReplyToken<ShareGroupDescribeResponse.DescribedGroup>, moment: Moment
     ) -> GroupResult {
         let described: ShareGroupDescribeResponse.DescribedGroup =
             switch committedGroup(groupId) {
-            case _ where groupId.isEmpty: .init(groupId, .invalidGroupId)
+            case _ where groupId.isEmpty: .init(groupId, code: .invalidGroupId)
             case .share(let group): group.described(context(moment))
             case let other: other.notFound(groupId, as: "share")
             }
-        return .answering(token, described, isImmediate: true)
+        return .responding(token, reply: described, isImmediate: true)
     }
 
-    /// Returns the partitions of a share group that have a state. There are none of another group.
-    package func sharePartitions(of groupId: String, _ token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
-        .answering(token, (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() }, isImmediate: true)
+    /// Returns a share group's initialized partitions. The result is empty for other group types.
+    package func sharePartitions(of groupId: String, token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
+        .responding(
+            token, reply: (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() },
+            isImmediate: true)
     }
 
-    // MARK: States
+    // MARK: Share-partition state
 
-    /// Handles the end of an initialization: the partitions `done` have a state. `former` is the highest epoch of a state that
-    /// was there before and refused to begin anew.
+    /// Completes an initialization. `done` holds the initialized partitions. `conflictingEpoch` is the highest epoch of
+    /// existing state that rejected reinitialization.
     package mutating func endShareInitialization(
-        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], former: Int32?, _ token: ReplyToken<ShareChange>,
-        _ moment: Moment
+        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], conflictingEpoch: Int32?,
+        token: ReplyToken<ShareChange>,
+        moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let context = context(moment)
         var isKnown = false
-        changeShare(initialization.groupId, &result) { group, result in
-            if let former { group.raiseEpoch(above: former, &result) }
-            isKnown = group.endInitialization(initialization, done: done, context, &result)
+        changeShare(initialization.groupId, result: &result) { group, result in
+            if let conflictingEpoch { group.raiseEpoch(above: conflictingEpoch, result: &result) }
+            isKnown = group.endInitialization(initialization, done: done, context: context, result: &result)
         }
-        result.answer(token, ShareChange(code: isKnown ? .none : .coordinatorLoadInProgress))
+        result.respond(token, reply: ShareChange(code: isKnown ? .none : .coordinatorLoadInProgress))
         return result
     }
 
-    /// Sets where a share group without members begins. Creates the group if there is none. The caller has checked the
+    /// Sets the start offsets of an empty share group, creating the group if necessary. The caller has validated the
     /// partitions.
     package mutating func alterShareOffsets(
-        _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ token: ReplyToken<ShareChange>, _ moment: Moment
+        _ groupId: String, starts: [Uuid: [Int32: Int64?]], token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
-        if let code = shareChangeError(groupId, mayBeNew: true, moment) { return .answering(token, ShareChange(code: code)) }
-        guard !starts.isEmpty else { return .answering(token, ShareChange(code: .none)) }
+        if let code = shareChangeError(groupId, mayBeNew: true, moment: moment) {
+            return .responding(token, reply: ShareChange(code: code))
+        }
+        guard !starts.isEmpty else { return .responding(token, reply: ShareChange(code: .none)) }
         if share[groupId] == nil {
-            view.keep(groupId, .missing)
+            committedView.savePrevious(groupId, group: .missing)
             share[groupId] = ShareGroup(id: groupId)
         }
         var result = GroupResult()
         let context = context(moment)
         var initialization: ShareInitialization?
-        changeShare(groupId, &result) { initialization = $0.alter(starts, context, &$1) }
-        result.answer(token, ShareChange(code: .none, initialization: initialization))
+        changeShare(groupId, result: &result) { initialization = $0.alter(starts, context: context, result: &$1) }
+        result.respond(token, reply: ShareChange(code: .none, initialization: initialization))
         return result
     }
 
-    /// Begins to delete the states of `topics`, or of all topics, of a group without members. The reply has the partitions.
+    /// Begins to delete the states of `topics`, or of all topics, of a group without members. The reply has the
+    /// partitions.
     package mutating func beginShareDeletion(
-        _ groupId: String, _ topics: Set<Uuid>?, _ token: ReplyToken<GroupDeletion>, _ moment: Moment
+        _ groupId: String, topics: Set<Uuid>?, token: ReplyToken<GroupDeletion>, moment: Moment
     ) -> GroupResult {
-        if let code = shareChangeError(groupId, mayBeNew: false, moment) { return .answering(token, .finished(code)) }
+        if let code = shareChangeError(groupId, mayBeNew: false, moment: moment) {
+            return .responding(token, reply: .finished(code))
+        }
         var result = GroupResult()
         let context = context(moment)
         var gone: [Uuid: Set<Int32>] = [:]
-        changeShare(groupId, &result) { gone = $0.beginDeletion(of: topics, context, &$1) }
-        result.answer(token, .needsDeletionOfStates(gone))
+        changeShare(groupId, result: &result) { gone = $0.beginDeletion(of: topics, context: context, result: &$1) }
+        result.respond(token, reply: .needsDeletionOfStates(gone))
         return result
     }
 
     /// Handles the end of a deletion. Of `topics`, those in `done` have no states any more.
     package mutating func endShareDeletion(
-        _ groupId: String, _ topics: Set<Uuid>, done: Set<Uuid>, _ token: ReplyToken<ShareChange>, _ moment: Moment
+        _ groupId: String, topics: Set<Uuid>, done: Set<Uuid>, token: ReplyToken<ShareChange>, moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
-        changeShare(groupId, &result) { $0.endDeletion(of: topics, done: done, &$1) }
-        result.answer(token, ShareChange(code: .none))
+        changeShare(groupId, result: &result) { $0.endDeletion(of: topics, done: done, result: &$1) }
+        result.respond(token, reply: ShareChange(code: .none))
         return result
     }
 
-    private func shareChangeError(_ groupId: String, mayBeNew: Bool, _ moment: Moment) -> ErrorCode? {
+    private func shareChangeError(_ groupId: String, mayBeNew: Bool, moment: Moment) -> ErrorCode? {
         if let group = share[groupId] {
             guard group.isEmpty else { return .nonEmptyGroup }
-            // The client tries again. Calls of two changes could overtake each other.
-            return group.hasAttempts(context(moment)) ? .coordinatorLoadInProgress : nil
+            // Make the client retry, because the share coordinator calls of two concurrent changes could be reordered.
+            return group.hasPendingStateChanges(context(moment)) ? .coordinatorLoadInProgress : nil
         }
         guard mayBeNew, !exists(groupId) else { return .groupIdNotFound }
-        return hasRoom ? nil : .coordinatorNotAvailable
+        return hasCapacity ? nil : .coordinatorNotAvailable
     }
 
-    mutating func removeEmptyShareGroup(_ groupId: String, _ result: inout GroupResult) {
-        changeShare(groupId, &result) { if $0.isEmpty { $0.delete(&$1) } }
+    mutating func removeEmptyShareGroup(_ groupId: String, result: inout GroupResult) {
+        changeShare(groupId, result: &result) { if $0.isEmpty { $0.delete(&$1) } }
     }
 }
 
 package struct ShareHeartbeatReply: Sendable {
     package var response: ShareGroupHeartbeatResponse
-    /// States that the share coordinator has to begin when the response has left.
+    /// Share-partition state to initialize after the response is sent.
     package var initialization: ShareInitialization?
 }
 
 /// The result of a change of a share group.
 package struct ShareChange: Equatable, Sendable {
     package var code: ErrorCode
-    /// States that the share coordinator has to begin.
+    /// Share-partition state that the share coordinator must initialize.
     package var initialization: ShareInitialization?
 
     package init(code: ErrorCode, initialization: ShareInitialization? = nil) {
-        (self.code, self.initialization) = (code, initialization)
+        self.code = code
+        self.initialization = initialization
     }
 }
 

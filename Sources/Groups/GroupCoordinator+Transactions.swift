@@ -1,4 +1,4 @@
-// Offsets in transactions (KIP-98, KIP-447): they wait in the log for the marker of their transaction.
+// Transactional offset commits (KIP-98, KIP-447). The offsets stay pending until their transaction marker is written.
 
 import Basics
 package import Coordination
@@ -7,7 +7,8 @@ package import Coordination
 package struct OffsetTransaction: Hashable, Sendable {
     package var producerId: Int64
     package var epoch: Int16
-    /// What the log asks for before the first batch of a transaction; nil if it knows the transaction.
+    /// The verification token that the log requires for a transaction's first batch; nil if the transaction is already
+    /// open in the log.
     package var permit: UInt64?
 
     package init(producerId: Int64, epoch: Int16, permit: UInt64?) {
@@ -18,17 +19,21 @@ package struct OffsetTransaction: Hashable, Sendable {
 }
 
 extension GroupCoordinator {
-    /// Ends a transaction in this partition: its offsets count from now on, or never.
-    package mutating func endTransaction(_ ending: TransactionEnding, _ token: ReplyToken<Void>, _ moment: Moment) -> GroupResult {
+    /// Ends a transaction in this partition, applying or discarding its pending offsets.
+    package mutating func endTransaction(_ ending: TransactionEnding, token: ReplyToken<Void>, moment: Moment)
+        -> GroupResult
+    {
         var result = GroupResult()
         result.kind = .marker(ending)
         if ending.isCommitted {
             for (group, partition) in offsets.partitions(ofTransaction: ending.producerId) {
-                view.keep(group, partition, offsets.offset(group, partition.topic, partition.partition))
+                committedView.savePrevious(
+                    group, partition: partition,
+                    offset: offsets.offset(group, topic: partition.topic, partition: partition.partition))
             }
         }
-        endTransaction(of: ending.producerId, isCommitted: ending.isCommitted, moment)
-        result.answer(token, ())
+        endTransaction(of: ending.producerId, isCommitted: ending.isCommitted, moment: moment)
+        result.respond(token, reply: ())
         return result
     }
 }

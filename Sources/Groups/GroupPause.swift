@@ -1,8 +1,8 @@
-// Pauses of groups: the members stay, without partitions, until the group is resumed or the pause ends.
+// Pausing a group: members stay in the group without partitions until it is resumed or the pause expires.
 //
-// Rule: only the group's configuration (`martlet.paused.until.ms`) and the clock decide whether it is paused, so that a pause
-// survives restarts and is the same on every broker. Assignments of a paused group are made empty where they are made. This file
-// starts a rebalance when a pause begins or ends.
+// Only the group setting `martlet.paused.until.ms` and the clock determine whether a group is paused, so a pause
+// survives restarts and looks the same on every broker. The assignment code produces empty assignments for a paused
+// group; this file triggers the rebalance when a pause begins or ends.
 
 import Basics
 import Bytes
@@ -11,7 +11,7 @@ package import Coordination
 import WireProtocol
 
 extension GroupSettings {
-    /// The configuration key of a group: the end of the pause in milliseconds of the wall clock, or -1 for a pause without an
+    /// The configuration key of a group: the end of the pause in wall-clock milliseconds, or -1 for a pause without an
     /// end.
     package static let pauseKey = "martlet.paused.until.ms"
 
@@ -19,8 +19,8 @@ extension GroupSettings {
 
     /// Milliseconds until the pause ends.
     fileprivate func remainingPause(_ moment: Moment) -> Int64 {
-        let (left, isTooFar) = pausedUntil.subtractingReportingOverflow(moment.expiryClock.milliseconds)
-        return isTooFar ? .max : left
+        let (left, didOverflow) = pausedUntil.subtractingReportingOverflow(moment.expiryClock.milliseconds)
+        return didOverflow ? .max : left
     }
 }
 
@@ -46,48 +46,49 @@ extension GroupContext {
 }
 
 extension ConsumerGroup {
-    /// Applies the pause in the group's configuration: makes a new epoch and target assignment when the pause begins or ends.
-    /// With `isLoading`, the loaded target may be from before the change.
+    /// Applies the pause in the group's configuration: makes a new epoch and target assignment when the pause begins or
+    /// ends. With `isLoading`, the loaded target may be from before the change.
     package mutating func applyPause(
-        _ context: GroupContext, isLoading: Bool = false, _ result: inout GroupResult
+        _ context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
         let context = context.forGroup(id)
         let wasPaused = isPaused
         isPaused = context.isPaused
         pauseCheck = context.pauseCheck
-        if isPaused != wasPaused { history.record(isPaused, context) }
+        if isPaused != wasPaused { history.record(isPaused, context: context) }
         guard isPaused != wasPaused || isLoading, !members.isEmpty else { return }
         guard isPaused != targets.values.allSatisfy(\.isEmpty) else { return }
         if !isPaused, targetEpoch < epoch || !context.hasPartitions(subscribedTopics.keys) { return }
-        emitEpoch(nextEpoch, hash: metadataHash, &result)
-        history.rebalanceBegins("epoch \(epoch)", context.moment)
-        makeTarget(context, &result)
+        emitEpoch(nextEpoch, hash: metadataHash, result: &result)
+        history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
+        computeTargetAssignment(context, result: &result)
     }
 
-    /// Whether no member owns a partition or has still to revoke one.
+    /// Whether no member owns a partition or has yet to revoke one.
     package var ownsNothing: Bool { owners.isEmpty }
 }
 
 extension ClassicGroup {
     /// Applies the pause in the group's configuration: starts a rebalance when the pause begins or ends.
     package mutating func applyPause(
-        _ context: GroupContext, isLoading: Bool = false, _ result: inout GroupResult
+        _ context: GroupContext, isLoading: Bool = false, result: inout GroupResult
     ) {
         let context = context.forGroup(id)
         let wasPaused = isPaused
         isPaused = context.isPaused
-        deadlines.set(.pause, context.pauseCheck)
-        if isPaused != wasPaused { history.record(isPaused, context) }
+        deadlines.set(.pause, instant: context.pauseCheck)
+        if isPaused != wasPaused { history.record(isPaused, context: context) }
         guard isPaused != wasPaused || isLoading, usesConsumerProtocol, !members.isEmpty else { return }
         guard state == .stable || state == .completingRebalance else { return }
         if isLoading {
             guard isPaused != members.values.allSatisfy(\.isAssignedNothing) else { return }
             if !isPaused, !context.hasPartitions(subscribedTopics ?? []) { return }
         }
-        prepareRebalance(context, &result)
+        prepareRebalance(context, result: &result)
     }
 
-    /// Whether no member owns a partition. A cooperative member lists the partitions that it has not revoked yet when it joins.
+    /// Whether no member owns a partition. A cooperative member lists the partitions that it has not revoked yet when
+    /// it joins.
     package var ownsNothing: Bool {
         if members.isEmpty { return true }
         guard usesConsumerProtocol, state == .stable else { return false }
@@ -109,10 +110,12 @@ extension ClassicMember {
 }
 
 extension GroupHistory {
-    mutating func record(_ isPaused: Bool, _ context: GroupContext) {
-        guard isPaused else { return record(.resumed, "members are given partitions again", context.moment) }
+    mutating func record(_ isPaused: Bool, context: GroupContext) {
+        guard isPaused else {
+            return record(.resumed, reason: "members are given partitions again", moment: context.moment)
+        }
         let isEndless = context.settings.pausedUntil < 0
         let end = isEndless ? "until it is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"
-        record(.paused, "members have no partitions \(end)", context.moment)
+        record(.paused, reason: "members have no partitions \(end)", moment: context.moment)
     }
 }

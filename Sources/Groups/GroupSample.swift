@@ -1,21 +1,21 @@
-// What metrics tell of the groups of one coordinator.
+// A snapshot of one coordinator's groups, for metrics.
 
 package import Basics
 
 package struct GroupSample: Sendable {
-    /// The committed offsets. Records that are not committed yet count, too.
+    /// The groups' offsets, including records that are not replicated yet.
     package var offsets: OffsetStore
     /// The number of groups in each state.
     package var states: [String: Int]
     /// The streams groups with members.
     package var streams: [StreamsSample]
-    /// Who reads for each group; nothing for those that only store offsets.
-    fileprivate var readers: [String: Readers]
+    /// Consumer activity by group. Groups that only store offsets have no entry.
+    fileprivate var readers: [String: ConsumerActivity]
 
-    /// The time for which a group has members.
+    /// The timestamp that means "the group has members now".
     package static let present = Timestamp(milliseconds: .max)
 
-    /// The groups that read something, sorted. Those with the marks of dead letters do not.
+    /// The sorted IDs of consuming groups, excluding those that only track dead-letter redrive progress.
     package var groups: [String] {
         offsets.groups.filter { readers[$0] != nil || RedriveGroup.topic(of: $0) == nil }.union(readers.keys).sorted()
     }
@@ -26,22 +26,24 @@ package struct GroupSample: Sendable {
         return Set(offsets[group].keys).union(readers.topics?.names ?? [])
     }
 
-    /// When `group` had members last that read `topic`, as far as it is remembered; `present` if it has some. Nil if it is paused.
-    package func readersUntil(_ group: String, _ topic: String) -> Timestamp? {
+    /// The last known time at which `group` had members consuming `topic`: `present` if it has some now, nil if it is
+    /// paused.
+    package func readersUntil(_ group: String, topic: String) -> Timestamp? {
         readers[group].flatMap { $0.topics?.contains(topic) ?? true ? $0.until : nil }
     }
 
-    /// Since when the group has read its topics, as far as it is remembered.
+    /// The earliest known time at which the group consumed its topics.
     package func readingSince(_ group: String) -> Timestamp? { readers[group]?.since }
 
-    fileprivate struct Readers {
+    fileprivate struct ConsumerActivity {
         var since: Timestamp?
         var until: Timestamp?
         /// Nil if they are not known.
         var topics: Topics?
     }
 
-    /// Subscribed topics as the group has them: a copy would cost more than all the rest.
+    /// Subscribed topics in the group's own representation. Converting them would cost more than the rest of the
+    /// sample.
     fileprivate enum Topics {
         case names(Set<String>)
         case counts([String: Int])
@@ -63,33 +65,36 @@ package struct GroupSample: Sendable {
 }
 
 extension GroupCoordinator {
-    /// Costs little: the offsets are not copied before one of them changes.
+    /// Cheap, because the offsets are shared copy-on-write.
     package var sample: GroupSample {
         var states: [String: Int] = [:]
-        var readers: [String: GroupSample.Readers] = [:]
+        var readers: [String: GroupSample.ConsumerActivity] = [:]
         for group in classic.values where group.protocolType != nil || RedriveGroup.topic(of: group.id) == nil {
             states[group.state.rawValue, default: 0] += 1
             guard group.protocolType != nil else { continue }
-            readers[group.id] = GroupSample.Readers(group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
+            readers[group.id] = GroupSample.ConsumerActivity(
+                group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
             if !group.isEmpty { readers[group.id]?.topics = group.subscribedTopics.map { .names($0) } }
         }
         for group in consumer.values {
             states[group.stateName, default: 0] += 1
-            readers[group.id] = GroupSample.Readers(group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
+            readers[group.id] = GroupSample.ConsumerActivity(
+                group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
             if !group.isEmpty { readers[group.id]?.topics = .counts(group.subscribedTopics) }
         }
         for group in share.values { states[group.stateName, default: 0] += 1 }
         for group in streams.values {
             states[group.stateName, default: 0] += 1
-            readers[group.id] = GroupSample.Readers(group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
-            if !group.isEmpty { readers[group.id]?.topics = .names(Set(group.readers.keys)) }
+            readers[group.id] = GroupSample.ConsumerActivity(
+                group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
+            if !group.isEmpty { readers[group.id]?.topics = .names(Set(group.subtopologiesByTopic.keys)) }
         }
         let running = streams.values.filter { !$0.isEmpty }.map(\.sample)
         return GroupSample(offsets: offsets, states: states, streams: running, readers: readers)
     }
 }
 
-extension GroupSample.Readers {
+extension GroupSample.ConsumerActivity {
     fileprivate init(_ history: GroupHistory, isEmpty: Bool, isPaused: Bool) {
         since = history.readingSince
         topics = isEmpty && !history.formerTopics.isEmpty ? .names(history.formerTopics) : nil

@@ -1,9 +1,10 @@
-// A heartbeat lease: the right of a connection to respond to heartbeats for the coordinator.
+// A heartbeat lease lets a connection respond to heartbeats on the coordinator's behalf.
 //
-// While a group does not change, each heartbeat of a member is the same and gets the same response. So the coordinator leases the
-// response to the connection, which repeats it and records the time, without a message to the coordinator's event loop. Rule: the
-// lease ends before a change of the group becomes visible. Then the coordinator knows the time of the last heartbeat, so that it
-// decides as it would without leases.
+// While a group is unchanged, a member's heartbeats are identical and get identical responses. The connection repeats
+// the leased response and records the time, without a message to the coordinator's event loop.
+//
+// Invariant: the lease ends before any change to the group becomes visible. The coordinator then reads the last
+// heartbeat time, so it behaves as it would without leases.
 
 package import Basics
 import Synchronization

@@ -1,5 +1,5 @@
-// A commit of offsets in the broker's own words, for any protocol, in a transaction or not. Its result is its topics, with the error
-// of each partition.
+// A protocol-independent offset commit, transactional or not. The result of a commit is its topics, with an error code
+// per partition.
 
 package import Basics
 package import WireProtocol
@@ -14,18 +14,23 @@ package struct OffsetCommit: Sendable {
         package internal(set) var error = ErrorCode.none
 
         package init(_ index: Int32, offset: Int64, leaderEpoch: Int32 = -1, metadata: String? = nil) {
-            (self.index, self.offset, self.leaderEpoch, self.metadata) = (index, offset, leaderEpoch, metadata ?? "")
+            self.index = index
+            self.offset = offset
+            self.leaderEpoch = leaderEpoch
+            self.metadata = metadata ?? ""
         }
     }
 
     package struct Topic: Sendable {
         package var name: String
-        /// Zero for the topic that has the name now.
+        /// Zero means whichever topic currently has this name.
         package let id: Uuid
         package var partitions: [Partition]
 
-        package init(_ name: String, id: Uuid = .zero, _ partitions: [Partition]) {
-            (self.name, self.id, self.partitions) = (name, id, partitions)
+        package init(_ name: String, id: Uuid = .zero, partitions: [Partition]) {
+            self.name = name
+            self.id = id
+            self.partitions = partitions
         }
 
         /// Returns the result with the same error for every partition.
@@ -37,19 +42,24 @@ package struct OffsetCommit: Sendable {
     }
 
     package let groupId: String
-    /// Who commits. A client that is no member has an empty id, no instance and a negative epoch.
+    /// A non-member sends an empty member ID, no instance ID and a negative epoch.
     let memberId: String
     let instance: String?
     /// The member epoch, or the generation of a classic group.
     let epoch: Int32
-    /// For how long the offsets are kept; negative if the retention of the group counts.
+    /// How long to keep the offsets; negative if the group's retention applies.
     let retentionMs: Int64
     package var topics: [Topic]
 
     package init(
-        _ topics: [Topic], of groupId: String, by memberId: String, instance: String? = nil, epoch: Int32, retentionMs: Int64 = -1
+        _ topics: [Topic], of groupId: String, by memberId: String, instance: String? = nil, epoch: Int32,
+        retentionMs: Int64 = -1
     ) {
-        (self.topics, self.groupId, self.retentionMs) = (topics, groupId, retentionMs)
-        (self.memberId, self.instance, self.epoch) = (memberId, instance, epoch)
+        self.topics = topics
+        self.groupId = groupId
+        self.retentionMs = retentionMs
+        self.memberId = memberId
+        self.instance = instance
+        self.epoch = epoch
     }
 }

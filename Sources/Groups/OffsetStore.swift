@@ -1,7 +1,7 @@
-// Committed offsets by group, topic and partition, and the offsets of open transactions.
+// Committed offsets by group, topic and partition, and the pending offsets of open transactions.
 //
-// Rule: of two offsets for one partition, the one later in the log counts, even if the earlier one belongs to a transaction that
-// ends later. So each offset has its position in the order of replay.
+// Of two offsets for one partition, the one later in the log wins, even if the earlier one belongs to a transaction
+// that commits later. Each offset therefore stores its position in replay order.
 
 package import Basics
 import WireProtocol
@@ -24,7 +24,7 @@ package struct CommittedOffset: Hashable, Sendable {
         leaderEpoch = value.leaderEpoch
         metadata = value.metadata
         commitTime = Timestamp(milliseconds: value.commitTimestamp)
-        // The log may have any time, and the time since then must be a number.
+        // The log may contain any timestamp. Clamp it so that computing its age cannot overflow.
         progressTime = max(commitTime, Timestamp(milliseconds: 0))
         expireTime = value.expireTimestamp < 0 ? nil : Timestamp(milliseconds: value.expireTimestamp)
         topicId = value.topicId
@@ -44,9 +44,10 @@ package struct OffsetStore: Sendable {
     package typealias ByTopic = [String: [Int32: CommittedOffset]]
 
     private var committed: [String: ByTopic] = [:]
-    /// By producer id, then by group. A group stays until the end of the transaction, although its offsets may be deleted before.
+    /// By producer ID, then by group. A group stays until the end of the transaction, although its offsets may be
+    /// deleted before.
     private var pending: [Int64: [String: ByTopic]] = [:]
-    /// The producer ids by group: `openTransactions[group]` contains `id` exactly if `pending[id][group] != nil`.
+    /// The producer IDs by group: `openTransactions[group]` contains `id` exactly if `pending[id][group] != nil`.
     private var openTransactions: [String: Set<Int64>] = [:]
     private var nextOrder: UInt64 = 0
 
@@ -56,12 +57,12 @@ package struct OffsetStore: Sendable {
 
     package subscript(group: String) -> ByTopic { committed[group] ?? [:] }
 
-    package func offset(_ group: String, _ topic: String, _ partition: Int32) -> CommittedOffset? {
+    package func offset(_ group: String, topic: String, partition: Int32) -> CommittedOffset? {
         committed[group]?[topic]?[partition]
     }
 
     /// Whether an open transaction may change the offset.
-    package func isPending(_ group: String, _ topic: String, _ partition: Int32) -> Bool {
+    package func isPending(_ group: String, topic: String, partition: Int32) -> Bool {
         openTransactions[group]?.contains { pending[$0]?[group]?[topic]?[partition] != nil } ?? false
     }
 
@@ -93,7 +94,7 @@ package struct OffsetStore: Sendable {
 
     // MARK: Replay
 
-    mutating func put(_ key: OffsetCommitKey, _ value: OffsetCommitValue, transaction producerId: Int64?) {
+    mutating func put(_ key: OffsetCommitKey, value: OffsetCommitValue, transaction producerId: Int64?) {
         nextOrder += 1
         let offset = CommittedOffset(value, order: nextOrder)
         guard let producerId else {
@@ -106,10 +107,12 @@ package struct OffsetStore: Sendable {
 
     mutating func remove(_ key: OffsetCommitKey) {
         committed.remove(key)
-        for producerId in openTransactions[key.group] ?? [] { pending[producerId]?[key.group]?[key.topic]?[key.partition] = nil }
+        for producerId in openTransactions[key.group] ?? [] {
+            pending[producerId]?[key.group]?[key.topic]?[key.partition] = nil
+        }
     }
 
-    /// Ends the transaction of `producerId`. If it is committed, its offsets count unless the log has a later one.
+    /// Ends the transaction of `producerId`. On commit, its offsets are applied unless the log has later ones.
     mutating func endTransaction(of producerId: Int64, isCommitted: Bool) {
         guard let groups = pending.removeValue(forKey: producerId) else { return }
         for (group, topics) in groups {

@@ -1,37 +1,44 @@
-// One request to an HTTP server, by libevent's evhttp. The calling thread waits for the response.
+// A minimal blocking HTTP client for CLI commands, built on libevent's evhttp.
 
 import CEvent
 package import Environment
 
 package enum HttpClient {
-    /// A response, as far as a command needs it.
     package struct Response: Sendable {
         package var status: Int
         package var text: String
     }
 
     /// The greatest size of a response.
-    private static let bodyBytesMax = 64 << 10
+    private static let maxBodyBytes = 64 << 10
 
     /// Sends a GET request. Returns nil if nobody listens at `address`, or if there is no response within `seconds`.
     package static func get(_ path: String, at address: SocketAddress, seconds: Int) -> Response? {
         guard let base = unsafe event_base_new() else { return nil }
         // Safety: all objects live until the end of this function, and callbacks run in `event_base_dispatch` alone.
         defer { unsafe event_base_free(base) }
-        guard let connection = unsafe evhttp_connection_base_new(base, nil, address.host, address.port) else { return nil }
+        guard let connection = unsafe evhttp_connection_base_new(base, nil, address.host, address.port) else {
+            return nil
+        }
         defer { unsafe evhttp_connection_free(connection) }
         unsafe evhttp_connection_set_timeout(connection, Int32(clamping: seconds))
-        unsafe evhttp_connection_set_max_body_size(connection, bodyBytesMax)
+        unsafe evhttp_connection_set_max_body_size(connection, maxBodyBytes)
         let box = Box()
         let received: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?) -> Void = { request, box in
-            guard let request = unsafe request, let box = unsafe box, unsafe evhttp_request_get_response_code(request) > 0 else {
+            guard let request = unsafe request, let box = unsafe box,
+                unsafe evhttp_request_get_response_code(request) > 0
+            else {
                 return
             }
             unsafe Unmanaged<Box>.fromOpaque(box).takeUnretainedValue().response = Response(request)
         }
-        guard let request = unsafe evhttp_request_new(received, Unmanaged.passUnretained(box).toOpaque()) else { return nil }
+        guard let request = unsafe evhttp_request_new(received, Unmanaged.passUnretained(box).toOpaque()) else {
+            return nil
+        }
         let headers = unsafe evhttp_request_get_output_headers(request)
-        for (name, value) in [("Host", "\(address)"), ("Connection", "close")] { unsafe evhttp_add_header(headers, name, value) }
+        for (name, value) in [("Host", "\(address)"), ("Connection", "close")] {
+            unsafe evhttp_add_header(headers, name, value)
+        }
         guard unsafe evhttp_make_request(connection, request, EVHTTP_REQ_GET, path) == 0 else { return nil }
         unsafe event_base_dispatch(base)
         return withExtendedLifetime(box) { box.response }

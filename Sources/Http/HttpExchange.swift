@@ -14,8 +14,8 @@ package final class HttpExchange {
     private var handle: OpaquePointer?
     /// Called with the first response.
     private let onResponse: (HttpExchange) -> Void
-    /// The response that `respondIfDue` sends when the time has come.
-    private var late: (at: Instant, response: () -> HttpResponse)?
+    /// The fallback response that `respondIfDue` sends at its deadline.
+    private var timeoutResponse: (at: Instant, response: () -> HttpResponse)?
 
     init(_ handle: OpaquePointer, server: HttpServer, onResponse: @escaping (HttpExchange) -> Void) {
         unsafe self.handle = handle
@@ -31,9 +31,9 @@ package final class HttpExchange {
         unsafe self.handle = nil
         onResponse(self)
         let headers = unsafe evhttp_request_get_output_headers(handle)
-        // One request for each connection, so that the limits of a connection are those of a request.
+        // Allow one request per connection, so that connection limits also bound requests.
         var all = response.headers + [("Connection", "close")]
-        // The length would be that of the page which the client has (RFC 9110, 8.6).
+        // For 304, Content-Length would have to be that of the client's cached page (RFC 9110, 8.6).
         if response.status != 304, response.status != 204 { all.append(("Content-Length", "\(response.body.count)")) }
         for (name, value) in all { unsafe evhttp_add_header(headers, name, value) }
         if request.method != .head {
@@ -45,14 +45,14 @@ package final class HttpExchange {
         unsafe evhttp_send_reply(handle, Int32(clamping: response.status), nil, nil)
     }
 
-    /// Sends `response` after about `delay`, unless there was another one.
-    package func respond(after delay: Duration, _ response: @escaping () -> HttpResponse) {
+    /// Sends `response` after about `delay` unless another response was sent first.
+    package func respond(after delay: Duration, response: @escaping () -> HttpResponse) {
         server.assertInside()
-        late = (SystemClock().now + delay, response)
+        timeoutResponse = (SystemClock().now + delay, response)
     }
 
     func respondIfDue(at now: Instant) {
-        if let late, now >= late.at { respond(late.response()) }
+        if let timeoutResponse, now >= timeoutResponse.at { respond(timeoutResponse.response()) }
     }
 }
 
@@ -77,7 +77,9 @@ extension HttpRequest {
         }
         let buffer = unsafe evhttp_request_get_input_buffer(handle)
         let count = unsafe evbuffer_get_length(buffer)
-        let body = count == 0 ? .empty : unsafe ByteSlice(UnsafeBufferPointer(start: evbuffer_pullup(buffer, -1), count: count))
+        let body =
+            count == 0
+            ? .empty : unsafe ByteSlice(UnsafeBufferPointer(start: evbuffer_pullup(buffer, -1), count: count))
         var peer: UnsafeMutablePointer<CChar>?
         var port: UInt16 = 0
         unsafe evhttp_connection_get_peer(evhttp_request_get_connection(handle), &peer, &port)

@@ -1,10 +1,10 @@
-// What runs on the thread of an HTTP server: libevent's loop, the connections with their deadlines, and messages of other
+// The HTTP server's thread: runs libevent's loop, enforces connection deadlines and handles messages from other
 // threads.
 //
-// evhttp 2.1 has no limit of connections, and its timeouts begin anew with each byte. So the loop keeps a reference to the
-// bufferevent of each connection. While there is one, `sweep` runs 10 times a second: it forgets the connections that have ended,
-// and closes those whose deadline has passed. At the limit, clients that keep the server waiting make room for new ones, so that
-// health checks always get through.
+// evhttp 2.1 has no connection limit, and its timeouts restart with every byte, so the loop retains each connection's
+// bufferevent and enforces both itself. While connections exist, `sweep` runs 10 times per second to release closed
+// connections and close expired ones. At the connection limit, slow clients are evicted so that health checks always
+// get through.
 
 import Basics
 import CEvent
@@ -21,17 +21,17 @@ final class HttpLoop {
         // Safety: holds one reference to the bufferevent, which `sweep` or `end` gives back.
         let events: OpaquePointer
         var deadline: Instant
-        /// Since when the server waits for the client: first for the request, then until the client has taken the response. Nil
-        /// while the node works on the response.
+        /// When the server started waiting for the client to send its request or read the response. Nil while the
+        /// response is being prepared.
         var waitingSince: Instant?
         var hasRequest = false
     }
 
     private static let sweepInterval = timeval(tv_sec: 0, tv_usec: 100_000)
     private static let shortSweepInterval = timeval(tv_sec: 0, tv_usec: 20_000)
-    /// A new connection has this time to send its request before it may have to make room.
+    /// How long a new connection may take to send its request before it can be evicted.
     private static let requestGrace: Duration = .milliseconds(20)
-    /// A client has this time to take its response before its connection may have to make room.
+    /// How long a client may take to read its response before it can be evicted.
     private static let responseGrace: Duration = .seconds(1)
 
     private let limits: HttpLimits
@@ -50,7 +50,7 @@ final class HttpLoop {
 
     /// Takes ownership of `descriptor`, a listening socket. Fails if the system has no descriptor for the loop.
     init(
-        _ descriptor: Int32, _ limits: HttpLimits, _ mailbox: Mailbox, _ handler: @escaping HttpServer.Handler
+        _ descriptor: Int32, limits: HttpLimits, mailbox: Mailbox, handler: @escaping HttpServer.Handler
     ) throws(NetworkError) {
         let socket = Descriptor(descriptor)
         self.limits = limits
@@ -58,17 +58,18 @@ final class HttpLoop {
         self.handler = handler
         // libevent would print errors of single connections to standard error.
         unsafe event_set_log_callback { _, _ in }
-        guard let base = unsafe event_base_new() else { throw NetworkError(errno: errno, "event_base_new") }
+        guard let base = unsafe event_base_new() else { throw NetworkError(errno: errno, operation: "event_base_new") }
         guard let http = unsafe evhttp_new(base), let bound = unsafe evhttp_accept_socket_with_handle(http, descriptor),
             let listener = unsafe evhttp_bound_socket_get_listener(bound)
         else { preconditionFailure("the system has memory for the HTTP server") }
         _ = socket.release()
         unsafe (self.base, self.http, self.listener) = (base, http, listener)
-        unsafe evhttp_set_max_headers_size(http, limits.headerBytesMax)
-        unsafe evhttp_set_max_body_size(http, limits.bodyBytesMax)
+        unsafe evhttp_set_max_headers_size(http, limits.maxHeaderBytes)
+        unsafe evhttp_set_max_body_size(http, limits.maxBodyBytes)
         // Longer than any deadline: `sweep` closes the connection first.
-        unsafe evhttp_set_timeout(http, Int32(clamping: (limits.requestTimeout + limits.responseTimeout).components.seconds))
-        // The handler responds to those that it does not support.
+        unsafe evhttp_set_timeout(
+            http, Int32(clamping: (limits.requestTimeout + limits.responseTimeout).components.seconds))
+        // Allow all methods; the handler rejects unsupported ones.
         unsafe evhttp_set_allowed_methods(http, .max)
     }
 
@@ -110,16 +111,18 @@ final class HttpLoop {
 
     /// Makes the bufferevent of a connection that was just accepted, and returns it to evhttp.
     private func accepted() -> OpaquePointer? {
-        // The descriptor stays open until both references are gone, so that its number has no other meaning for `sweep`.
+        // The descriptor stays open until both references are released, so `sweep` never sees a reused descriptor
+        // number.
         let options = Int32(clamping: BEV_OPT_CLOSE_ON_FREE.rawValue)
         guard let events = unsafe bufferevent_socket_new(base, -1, options) else { return nil }
         unsafe bufferevent_incref(events)
-        // While it sends a response, evhttp reads on to learn of the client's end. It takes nothing out of this buffer then, and at
-        // other times waits until a whole body is in it.
-        unsafe bufferevent_setwatermark(events, Int16(clamping: EV_READ), 0, limits.headerBytesMax + limits.bodyBytesMax)
+        // Bound the input buffer. While sending a response, evhttp keeps reading to detect disconnects but consumes
+        // nothing. At other times it needs the buffer to hold a whole body.
+        unsafe bufferevent_setwatermark(
+            events, Int16(clamping: EV_READ), 0, limits.maxHeaderBytes + limits.maxBodyBytes)
         let now = clock.now
         unsafe connections.append(Connection(events: events, deadline: now + limits.requestTimeout, waitingSince: now))
-        if connections.count >= limits.connectionsMax, !makeRoom(at: now) {
+        if connections.count >= limits.maxConnections, !evictIfNeeded(at: now) {
             isAccepting = false
             unsafe evconnlistener_disable(listener)
             scheduleSweep()
@@ -128,16 +131,17 @@ final class HttpLoop {
         return unsafe events
     }
 
-    /// Ends the connection that has kept the server waiting for the longest time, if there is one: those without a request first.
-    private func makeRoom(at now: Instant) -> Bool {
-        forgetEnded()
-        guard connections.count >= limits.connectionsMax else { return true }
+    /// Evicts the longest-stalled connection if needed, preferring those that have sent no request. Returns whether a
+    /// slot is free.
+    private func evictIfNeeded(at now: Instant) -> Bool {
+        removeClosedConnections()
+        guard connections.count >= limits.maxConnections else { return true }
         let waiting = connections.indices.filter { index in
             let connection = connections[index]
             let grace = connection.hasRequest ? HttpLoop.responseGrace : HttpLoop.requestGrace
             return connection.waitingSince.map { now - $0 >= grace } ?? false
         }
-        let first = waiting.min { connections[$0].rank(at: now) < connections[$1].rank(at: now) }
+        let first = waiting.min { connections[$0].evictionRank(at: now) < connections[$1].evictionRank(at: now) }
         guard let first else { return false }
         let connection = connections.remove(at: first)
         connection.shutDown()
@@ -150,30 +154,30 @@ final class HttpLoop {
         unsafe event_add(timer, &interval)
     }
 
-    /// Forgets the connections that evhttp has ended, and ends those whose deadline has passed.
+    /// Releases connections that evhttp has closed, and closes expired ones.
     private func sweep() {
         let now = clock.now
-        forgetEnded()
+        removeClosedConnections()
         for index in connections.indices where now > connections[index].deadline {
             connections[index].shutDown()
             connections[index].deadline = .distantFuture
         }
         for exchange in Array(exchanges.values) { exchange.respondIfDue(at: now) }
-        if !isAccepting, connections.count < limits.connectionsMax || makeRoom(at: now) {
+        if !isAccepting, connections.count < limits.maxConnections || evictIfNeeded(at: now) {
             isAccepting = true
             unsafe evconnlistener_enable(listener)
         }
         if !connections.isEmpty { scheduleSweep() }
     }
 
-    private func forgetEnded() {
-        let ended = connections.filter { $0.hasEnded }
+    private func removeClosedConnections() {
+        let ended = connections.filter { $0.isClosed }
         guard !ended.isEmpty else { return }
-        connections.removeAll { $0.hasEnded }
+        connections.removeAll { $0.isClosed }
         for connection in ended { unsafe bufferevent_decref(connection.events) }
     }
 
-    /// Accepts nothing for a moment: the system has no descriptor or memory for another connection.
+    /// Briefly stops accepting because the system is out of descriptors or memory.
     private static func pauseAccepting(_ listener: OpaquePointer?) {
         unsafe evconnlistener_disable(listener)
         var interval = sweepInterval
@@ -206,17 +210,17 @@ final class HttpLoop {
 }
 
 extension HttpLoop.Connection {
-    /// Whether evhttp has ended the connection: then it has removed its callbacks and their argument.
-    fileprivate var hasEnded: Bool {
+    /// Whether evhttp has closed the connection, which clears its callbacks and their argument.
+    fileprivate var isClosed: Bool {
         var argument: UnsafeMutableRawPointer?
         unsafe bufferevent_getcb(events, nil, nil, nil, &argument)
         return unsafe argument == nil
     }
 
-    /// The connection with the lowest rank makes room first.
-    fileprivate func rank(at now: Instant) -> (Int, Instant) { (hasRequest ? 1 : 0, waitingSince ?? now) }
+    /// The lowest-ranked connection is evicted first.
+    fileprivate func evictionRank(at now: Instant) -> (Int, Instant) { (hasRequest ? 1 : 0, waitingSince ?? now) }
 
-    /// Makes evhttp end the connection. A client that has not sent its request learns why.
+    /// Makes evhttp close the connection. A client that has not sent its request gets a 408.
     fileprivate func shutDown() {
         let socket = unsafe bufferevent_getfd(events)
         if !hasRequest {

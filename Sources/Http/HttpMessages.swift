@@ -5,16 +5,16 @@ package import Bytes
 /// The limits of a server.
 package struct HttpLimits: Sendable {
     /// A request with a longer header gets status 400.
-    package var headerBytesMax = 16 << 10
+    package var maxHeaderBytes = 16 << 10
     /// A request with a longer body gets status 413.
-    package var bodyBytesMax = 1 << 20
-    /// A client has this time from its connection on to send the request. Then it gets status 408.
+    package var maxBodyBytes = 1 << 20
+    /// The time allowed from connecting to sending the full request. On expiry the client gets a 408.
     package var requestTimeout = Duration.seconds(10)
-    /// A client has this time to take the response. Then its connection ends.
+    /// The time allowed for the client to read the response before its connection is closed.
     package var responseTimeout = Duration.seconds(60)
-    /// At this number, a client that keeps the server waiting loses its connection to the next one. If the node works on the
-    /// responses to all of them, others wait.
-    package var connectionsMax = 64
+    /// At this limit, a stalled client is evicted to admit a new one. If all connections have responses in progress,
+    /// new clients wait.
+    package var maxConnections = 64
 
     package init() {}
 }
@@ -27,16 +27,17 @@ package struct HttpRequest: Sendable {
     package var method: Method
     /// The path without the query, as the client wrote it.
     package var path: String
-    /// The headers by their names in lower case. Of a header that the client sent twice, the first counts.
+    /// Headers keyed by lowercase name. The first of any duplicates wins.
     package var headers: [String: String]
-    /// What follows the question mark, as the client wrote it.
+    /// The raw query string.
     package var query: String
     package var body: ByteSlice
     /// The address of the client.
     package var peer: String
 
     package init(
-        method: Method, path: String, headers: [String: String], query: String = "", body: ByteSlice = .empty, peer: String = ""
+        method: Method, path: String, headers: [String: String], query: String = "", body: ByteSlice = .empty,
+        peer: String = ""
     ) {
         self.method = method
         self.path = path
@@ -58,9 +59,10 @@ package struct HttpResponse: Sendable {
         self.body = body
     }
 
-    /// A text for people.
+    /// A plain-text response.
     package init(status: Int, text: String, headers: [(name: String, value: String)] = []) {
         self.init(
-            status: status, headers: [("Content-Type", "text/plain; charset=utf-8")] + headers, body: ByteSlice((text + "\n").utf8))
+            status: status, headers: [("Content-Type", "text/plain; charset=utf-8")] + headers,
+            body: ByteSlice((text + "\n").utf8))
     }
 }

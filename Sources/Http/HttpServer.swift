@@ -1,5 +1,5 @@
-// An HTTP server by libevent's evhttp, on a thread of its own: neither a slow client nor a large page takes time from an event
-// loop of the node. `HttpLoop` has what runs on the thread.
+// An HTTP server built on libevent's evhttp. It has its own thread (see `HttpLoop`), so slow clients and large pages do
+// not delay the broker's event loops.
 
 import Basics
 package import Environment
@@ -26,7 +26,7 @@ package final class HttpServer: Confinement {
         mailbox = try Mailbox()
         let socket = try SocketNetwork.listeningSocket(at: address)
         self.address = SocketAddress(host: address.host, port: socket.port)
-        let starting = Handover(try HttpLoop(socket.descriptor, limits, mailbox, handler))
+        let starting = Handover(try HttpLoop(socket.descriptor, limits: limits, mailbox: mailbox, handler: handler))
         thread.withLock { thread in
             thread = Thread(name: "http", stackSize: 512 << 10) { [self] in
                 threadIdentity.store(Thread.currentIdentity, ordering: .relaxed)

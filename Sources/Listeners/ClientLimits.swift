@@ -1,26 +1,26 @@
-// The connection limits that single clients have by `max.connections.per.ip.overrides`. Host names are resolved on the pool, when the setting
-// is new and then once a minute, so that no connection waits for a name server.
+// Per-address connection limits from `max.connections.per.ip.overrides`. Host names are resolved in the background when
+// the setting changes and then once a minute, so that no connection waits for DNS.
 
 import Basics
 import Configuration
 package import Environment
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 package final class ClientLimits: Sendable {
-    static let key = "max.connections.per.ip.overrides"
+    static let settingName = "max.connections.per.ip.overrides"
     /// The time after which the addresses of the host names are looked up again.
     private static let refreshInterval: Duration = .seconds(60)
 
     private struct State: Sendable {
-        /// The text of the setting, from which the rest was made.
+        /// The raw setting that the other fields derive from.
         var text = ""
         var overrides = ConnectionOverrides("")
-        /// The addresses of the host names. Those of a name that cannot be resolved stay.
+        /// Resolved addresses by host name. A failed lookup keeps the previous ones.
         var addresses: [String: [HostAddress]] = [:]
-        /// When to look up the host names again; nil for now.
+        /// When to resolve again. Nil means immediately.
         var refreshesAt: Instant?
-        /// A name server that does not respond keeps one thread of the pool, and not one more each minute.
+        /// Prevents an unresponsive DNS server from blocking one more thread each minute.
         var isResolving = false
     }
 
@@ -30,7 +30,7 @@ package final class ClientLimits: Sendable {
     private let logger: Logger
     private let state = Mutex(State())
 
-    package init(_ network: any Network, _ pool: any Pool, _ clock: any Clock, _ logger: Logger) {
+    package init(_ network: any Network, pool: any Pool, clock: any Clock, logger: Logger) {
         self.network = network
         self.pool = pool
         self.clock = clock
@@ -38,7 +38,7 @@ package final class ClientLimits: Sendable {
     }
 
     /// Returns the limit that `setting` has for the client at `host`; nil if it has none.
-    package func limit(of host: String, _ setting: String) -> Int? {
+    package func limit(of host: String, setting: String) -> Int? {
         guard !setting.isEmpty else { return nil }
         update(setting)
         guard let address = HostAddress(host) else { return nil }
@@ -48,24 +48,27 @@ package final class ClientLimits: Sendable {
         }
     }
 
-    /// Reads the setting if it is new, and has its host names resolved when that is due.
+    /// Parses the setting if it changed, and resolves its host names when due.
     package func update(_ setting: String) {
         let now = clock.now
         let names = state.withLock { state -> [String] in
             if state.text != setting {
-                (state.text, state.overrides, state.refreshesAt) = (setting, ConnectionOverrides(setting), nil)
+                state.text = setting
+                state.overrides = ConnectionOverrides(setting)
+                state.refreshesAt = nil
             }
             guard let names = state.overrides?.byName.map(\.name), !names.isEmpty, !state.isResolving,
                 state.refreshesAt.map({ $0 <= now }) ?? true
             else { return [] }
-            (state.refreshesAt, state.isResolving) = (now + ClientLimits.refreshInterval, true)
+            state.refreshesAt = now + ClientLimits.refreshInterval
+            state.isResolving = true
             state.addresses = state.addresses.filter { names.contains($0.key) }
             return names
         }
         if !names.isEmpty { pool.run { self.resolve(names) } }
     }
 
-    /// Blocks for a name server.
+    /// Blocks on DNS.
     private func resolve(_ names: [String]) {
         for name in names {
             do throws(NetworkError) {
@@ -73,8 +76,10 @@ package final class ClientLimits: Sendable {
                 state.withLock { $0.addresses[name] = found }
             } catch {
                 logger.warning(
-                    "connection", "\(ClientLimits.key) names a host that cannot be found; the limit for others counts",
-                    [("host", name), ("reason", "\(error)")])
+                    "connection",
+                    message:
+                        "\(ClientLimits.settingName) names a host that cannot be found; the limit for others counts",
+                    fields: [("host", name), ("reason", "\(error)")])
             }
         }
         let next = clock.now + ClientLimits.refreshInterval

@@ -1,48 +1,50 @@
-// A client's connection, whatever it speaks: when it reads, for how long it is throttled, how much of the loop's memory its messages have,
-// and how it ends. Its `Session` gets the bytes, and knows the protocol.
+// The protocol-independent state of a client connection: backpressure, throttling, memory accounting and closing. Its
+// `Session` implements the protocol.
 //
-// The bytes of a message count from its first part on, and the connection closes when a message arrives too slowly.
+// A message's full size is reserved when its first part arrives, so the connection is closed if the rest arrives too
+// slowly.
 //
-// Owner: the loop of its transport.
+// Owner: the transport's event loop.
 
 package import Basics
 import Bytes
 package import Environment
 
-/// The protocol of a connection. It gets the events of the transport, and tells the connection of them.
+/// A connection's protocol handler. It receives transport events and reports them to the `Connection`.
 package protocol Session: TransportHandler {
-    /// What the session reads and writes: the transport of its connection, or one on top of that.
+    /// The connection's transport, or one layered on top of it.
     var transport: any Transport { get }
-    /// Who the client is.
+    /// The client's identity.
     var principal: Principal { get }
-    /// What the client has said of itself; nil if nothing.
+    /// The client's self-reported name and version, if any.
     var software: ClientSoftware? { get }
-    /// What has held the connection up may be over. The session goes on with what waits, and calls `adjustReading`.
+    /// Called when throttling or memory pressure may have ended. Continue pending work and call `adjustReading`.
     func resume()
-    /// The connection reads nothing more. The session finishes what it has, and closes it.
+    /// Reading has stopped for good. Finish pending requests, then close the connection.
     func drain()
-    /// The connection has ended. The session gives back the bytes that it holds.
+    /// The connection has closed. Release all held memory.
     func end()
 }
 
 package final class Connection {
-    /// Unsent bytes at which a session should make no more: more than a response of 1 MiB, the size that consumers request by default.
-    package static var unsentMax: Int { (1 << 20) + (64 << 10) }
-    /// Longer messages are read only while the loop has room for them.
-    private static let smallMax = 64 << 10
-    /// Bytes that are read at once while the loop has no room: enough for most messages, and little of one that has to wait.
-    private static let firstPartMax = 4 << 10
+    /// Unsent bytes at which a session should stop producing output. Slightly above the 1 MiB that consumers request by
+    /// default.
+    package static var maxUnsentBytes: Int { (1 << 20) + (64 << 10) }
+    /// Larger messages are read only while request memory is available.
+    private static let maxSmallMessageBytes = 64 << 10
+    /// The read size while request memory is exhausted: enough for most messages, but little of one that must wait.
+    private static let smallReadBytes = 4 << 10
     /// A message has this time to arrive, and one second more for each `slowestBytesPerSecond` of its length.
     private static let arrivalTime = Duration.seconds(30)
     private static let slowestBytesPerSecond = 128 << 10
 
     enum State {
         case reading
-        /// Reads nothing until the session can go on, or until the loop has room.
+        /// Not reading until the session catches up or memory is available.
         case paused
-        /// Reads nothing, and the session begins nothing, until a timer fires: the client is throttled (KIP-219).
+        /// Throttled (KIP-219): no reads and no new requests until a timer fires.
         case muted
-        /// Reads nothing any more.
+        /// Reading has stopped for good.
         case draining
         case closed
     }
@@ -55,15 +57,15 @@ package final class Connection {
     /// A message whose first part has arrived.
     private enum Partial {
         case none
-        /// The loop has no room for a message of `byteCount` bytes, so the rest is not read yet.
-        case awaitingRoom(byteCount: Int)
-        /// The loop counts `byteCount` bytes for the message, which must be complete at the deadline.
+        /// There is no memory for the message yet, so the rest is not being read.
+        case awaitingCapacity(byteCount: Int)
+        /// Memory is reserved for the message, which must be complete by the deadline.
         case arriving(byteCount: Int, deadline: Instant)
     }
 
     package private(set) var transport: any Transport
-    package let listener: Entrance
-    /// Differs from those of all other connections since the start of the node, and rises within a loop.
+    package let listener: ListenerDescriptor
+    /// Unique since the node started, and increasing within an event loop.
     package let number: UInt64
     package let owner: LoopConnections
     package private(set) var memory: RequestMemory
@@ -75,18 +77,22 @@ package final class Connection {
     private var partial = Partial.none
     /// Set in the state `muted`.
     private(set) var mute: (timer: TimerToken, end: Instant)?
-    /// The loop will call `roomReturned` when it has room.
-    private var isAwaitingRoom = false
+    /// Whether a call to `capacityAvailable` is pending.
+    private var isAwaitingCapacity = false
 
-    init(_ transport: any Transport, _ listener: Entrance, _ owner: LoopConnections, number: UInt64) {
-        (self.transport, self.listener, self.owner, self.number) = (transport, listener, owner, number)
+    init(_ transport: any Transport, listener: ListenerDescriptor, owner: LoopConnections, number: UInt64) {
+        self.transport = transport
+        self.listener = listener
+        self.owner = owner
+        self.number = number
         memory = owner.clientMemory
         openedAt = owner.loop.now
         traffic = ConnectionTraffic(openedAt: openedAt)
     }
 
     func start(_ session: any Session) {
-        (self.session, transport) = (session, session.transport)
+        self.session = session
+        transport = session.transport
         transport.start(session)
     }
 
@@ -94,17 +100,20 @@ package final class Connection {
 
     package var isFromBroker: Bool { memory === owner.brokerMemory }
 
-    /// Moves the connection to the brokers' budget. Call it before its first message is complete, and `expect` that message again.
+    /// Moves the connection to the brokers' budget. Call it before its first message is complete, and `expect` that
+    /// message again.
     package func markAsFromBroker() {
         let counted = countedPartialBytes
         partial = .none
-        isAwaitingRoom = false
+        isAwaitingCapacity = false
         exchange(&memory, with: owner.brokerMemory).release(counted)
     }
 
-    /// Memory for the next bytes while the loop has no room for long messages.
+    /// A small receive buffer for use while request memory is exhausted.
     package func smallReceiveTarget() -> ReceiveTarget {
-        ReceiveTarget(owner.loop.buffers.allocate(capacity: Connection.firstPartMax), offset: 0, capacity: Connection.firstPartMax)
+        ReceiveTarget(
+            owner.loop.buffers.allocate(capacity: Connection.smallReadBytes), offset: 0,
+            capacity: Connection.smallReadBytes)
     }
 
     package func countReceived(_ count: Int, at now: Instant) { traffic.received(count, at: now) }
@@ -112,27 +121,27 @@ package final class Connection {
     /// Counts bytes that the transport gets.
     package func countSent(_ count: Int, at now: Instant) { traffic.sent(count, at: now) }
 
-    /// The peer has taken bytes.
+    /// Records activity when the peer has read output.
     package func countProgress(at now: Instant) { traffic.advance(to: now) }
 
-    /// The first part of a message of `byteCount` bytes has arrived. Returns false if the connection knows that.
+    /// Announces a partly received message of `byteCount` bytes. Returns false if memory is already reserved for it.
     package func expect(_ byteCount: Int) -> Bool {
         if case .arriving = partial { return false }
-        partial = .awaitingRoom(byteCount: byteCount)
+        partial = .awaitingCapacity(byteCount: byteCount)
         admitPartial()
         return true
     }
 
-    /// A message has arrived whole. The loop counts its bytes until the session calls `memory.release`.
+    /// Accounts for a complete message until the session calls `memory.release`.
     package func hold(_ byteCount: Int) {
         memory.heldBytes += byteCount - countedPartialBytes
         partial = .none
     }
 
-    /// Counts the message that has arrived in part, if it is small or if the loop has room.
+    /// Reserves memory for the partial message if it is small or fits the budget.
     package func admitPartial() {
-        guard case .awaitingRoom(let byteCount) = partial, state != .closed, state != .draining else { return }
-        guard byteCount <= Connection.smallMax || memory.admits(byteCount) else { return }
+        guard case .awaitingCapacity(let byteCount) = partial, state != .closed, state != .draining else { return }
+        guard byteCount <= Connection.maxSmallMessageBytes || memory.admits(byteCount) else { return }
         memory.heldBytes += byteCount
         partial = .arriving(byteCount: byteCount, deadline: arrivalDeadline(byteCount))
     }
@@ -151,21 +160,21 @@ package final class Connection {
 
     // MARK: Back-pressure
 
-    /// Reads if the session `canTakeMore` and the loop has room, and pauses else. Without room the connection may finish a message that
-    /// has begun to arrive, and may read a small one if its session `isIdle`.
+    /// Reads while the session `canTakeMore` and memory is available, and pauses otherwise. Even without memory, the
+    /// connection may finish an admitted message, or read a small one if the session `isIdle`.
     package func adjustReading(canTakeMore: Bool, isIdle: Bool) {
         guard state == .reading || state == .paused else { return }
-        let lacksRoom =
+        let lacksCapacity =
             switch partial {
             case .arriving: false
-            case .awaitingRoom: true
-            case .none: !isIdle && !memory.hasRoom
+            case .awaitingCapacity: true
+            case .none: !isIdle && !memory.hasCapacity
             }
-        if lacksRoom, !isAwaitingRoom {
-            isAwaitingRoom = true
-            memory.awaitRoom(self)
+        if lacksCapacity, !isAwaitingCapacity {
+            isAwaitingCapacity = true
+            memory.awaitCapacity(self)
         }
-        let mayRead = canTakeMore && !lacksRoom
+        let mayRead = canTakeMore && !lacksCapacity
         guard mayRead != (state == .reading) else { return }
         state = mayRead ? .reading : .paused
         // The pause does not count against the time that the message has to arrive.
@@ -175,20 +184,21 @@ package final class Connection {
         transport.setReading(mayRead)
     }
 
-    /// The loop has room again. Any other message may have taken it before this call.
-    func roomReturned() {
-        isAwaitingRoom = false
+    /// Called when memory was released. Another connection may already have taken it.
+    func capacityAvailable() {
+        isAwaitingCapacity = false
         session?.resume()
     }
 
-    /// Reads nothing for `delay`, or for longer if it is muted for longer already.
+    /// Stops reading for `delay`, unless already muted for longer.
     package func mute(for delay: Duration) {
         let end = owner.loop.now + delay
         guard state != .draining, state != .closed, mute.map({ $0.end < end }) ?? true else { return }
         stopReading(.muted)
         let timer = owner.loop.schedule(at: end) { [weak self] in
             guard let self, state == .muted else { return }
-            (state, mute) = (.paused, nil)
+            state = .paused
+            mute = nil
             session?.resume()
         }
         mute = (timer, end)
@@ -197,10 +207,11 @@ package final class Connection {
     private func stopReading(_ next: State) {
         if state == .reading, next != .closed { transport.setReading(false) }
         if let mute { owner.loop.cancel(mute.timer) }
-        (state, mute) = (next, nil)
+        state = next
+        mute = nil
     }
 
-    // MARK: End
+    // MARK: Closing
 
     /// Reads nothing more, and has the session finish what has arrived.
     package func drain() {
@@ -212,7 +223,8 @@ package final class Connection {
     /// Logs why, and closes the connection at once.
     package func close(_ reason: String) {
         guard state != .closed else { return }
-        owner.logger.info("connection", "closed", [("peer", "\(transport.remoteAddress)"), ("reason", reason)])
+        owner.logger.info(
+            "connection", message: "closed", fields: [("peer", "\(transport.remoteAddress)"), ("reason", reason)])
         end()
         transport.close()
     }
@@ -221,8 +233,10 @@ package final class Connection {
     package func end() {
         guard state != .closed else { return }
         stopReading(.closed)
-        let (ended, counted) = (session, countedPartialBytes)
-        (session, partial) = (nil, .none)
+        let ended = session
+        let counted = countedPartialBytes
+        session = nil
+        partial = .none
         owner.removed(self)
         memory.release(counted)
         ended?.end()

@@ -1,11 +1,11 @@
-// When a connection carried bytes last, and how many a second: counted in steps of some seconds, so that each read costs little.
+// A connection's last activity and byte rates. Bytes are counted in five-second windows to keep each read cheap.
 
 import Basics
 import Environment
 
 struct ConnectionTraffic {
-    /// In nanoseconds: a `Duration` has 128 bits, and each request passes here twice.
-    private static var step: Int64 { 5_000_000_000 }
+    /// Not a `Duration`, whose 128-bit arithmetic would run twice per request.
+    private static var windowNanoseconds: Int64 { 5_000_000_000 }
 
     private struct Bytes {
         var received = 0
@@ -13,39 +13,43 @@ struct ConnectionTraffic {
     }
 
     private(set) var lastActive: Instant
-    private var stepBegin: Instant
-    private var present = Bytes()
-    /// Those of the step before the present one.
-    private var former = Bytes()
+    private var windowStart: Instant
+    private var current = Bytes()
+    private var previous = Bytes()
 
-    init(openedAt now: Instant) { (lastActive, stepBegin) = (now, now) }
+    init(openedAt now: Instant) {
+        lastActive = now
+        windowStart = now
+    }
 
     mutating func received(_ count: Int, at now: Instant) {
         advance(to: now)
-        present.received += count
+        current.received += count
     }
 
-    /// A response counts when the transport gets it.
+    /// Counts bytes when they are handed to the transport.
     mutating func sent(_ count: Int, at now: Instant) {
         advance(to: now)
-        present.sent += count
+        current.sent += count
     }
 
-    /// The connection has carried bytes.
+    /// Records activity and starts a new window if one is due.
     mutating func advance(to now: Instant) {
         lastActive = now
-        let time = now.nanoseconds - stepBegin.nanoseconds
-        guard time >= ConnectionTraffic.step else { return }
-        former = time < ConnectionTraffic.step * 2 ? present : Bytes()
-        (present, stepBegin) = (Bytes(), now)
+        let time = now.nanoseconds - windowStart.nanoseconds
+        guard time >= ConnectionTraffic.windowNanoseconds else { return }
+        previous = time < ConnectionTraffic.windowNanoseconds * 2 ? current : Bytes()
+        current = Bytes()
+        windowStart = now
     }
 
     /// The bytes a second in the last five to ten seconds, or since the connection was opened.
     func rates(at now: Instant, openedAt: Instant) -> (received: Int, sent: Int) {
-        let time = now.nanoseconds - stepBegin.nanoseconds
-        guard time < ConnectionTraffic.step * 2 else { return (0, 0) }
-        let milliseconds = max(1000, min(now.nanoseconds - openedAt.nanoseconds, time + ConnectionTraffic.step) / 1_000_000)
+        let time = now.nanoseconds - windowStart.nanoseconds
+        guard time < ConnectionTraffic.windowNanoseconds * 2 else { return (0, 0) }
+        let milliseconds = max(
+            1000, min(now.nanoseconds - openedAt.nanoseconds, time + ConnectionTraffic.windowNanoseconds) / 1_000_000)
         func rate(_ bytes: Int) -> Int { Int(Double(bytes) * 1000 / Double(milliseconds)) }
-        return (rate(present.received + former.received), rate(present.sent + former.sent))
+        return (rate(current.received + previous.received), rate(current.sent + previous.sent))
     }
 }

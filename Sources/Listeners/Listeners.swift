@@ -1,4 +1,4 @@
-// The listeners of a node, of all protocols: opens them, and hands each new connection to its event loop once the node serves.
+// Opens a node's listeners for all protocols, and hands each new connection to its event loop once the node is serving.
 
 import Basics
 package import Configuration
@@ -8,33 +8,37 @@ package import Quotas
 package import Replicas
 import Synchronization
 
-/// What an open listener is for.
-package final class Entrance: Sendable {
+/// A listener's name, expected peers and protocol.
+package final class ListenerDescriptor: Sendable {
     package enum Peers: Sendable {
         case clients
-        /// Clients have other listeners.
+        /// Inter-broker traffic only.
         case brokers
-        /// They are served before all others.
+        /// Served first during startup.
         case controllers
     }
 
     package let name: String
     let peers: Peers
-    /// Whether `connections.max.idle.ms` counts. It does not for a protocol whose clients wait in silence.
+    /// Whether `connections.max.idle.ms` applies. False for protocols whose clients wait without sending.
     let closesIdleConnections: Bool
-    /// Chooses the protocol of a connection, inside its loop.
+    /// Creates a connection's protocol handler, on its event loop.
     let makeSession: @Sendable (Connection) -> any Session
 
     package init(
-        _ name: String, for peers: Peers, closesIdleConnections: Bool, makeSession: @escaping @Sendable (Connection) -> any Session
+        _ name: String, for peers: Peers, closesIdleConnections: Bool,
+        makeSession: @escaping @Sendable (Connection) -> any Session
     ) {
-        (self.name, self.peers, self.closesIdleConnections, self.makeSession) = (name, peers, closesIdleConnections, makeSession)
+        self.name = name
+        self.peers = peers
+        self.closesIdleConnections = closesIdleConnections
+        self.makeSession = makeSession
     }
 
     var isForNodes: Bool { peers != .clients }
 }
 
-/// Any thread may call.
+/// Thread-safe.
 package final class Listeners: Sendable {
     /// Time between two calls of `closeIdle`.
     package static let idleCheckInterval: Duration = .seconds(10)
@@ -52,18 +56,23 @@ package final class Listeners: Sendable {
         var sockets: [any ListeningSocket] = []
         var ports: [OpenPort] = []
         /// Connections that were accepted before the node serves them. They are not read yet.
-        var early: [(transport: Confined<any Transport>, listener: Entrance)] = []
+        var early: [(transport: Confined<any Transport>, listener: ListenerDescriptor)] = []
         var servesAll = false
         var servesControllers = false
 
-        func serves(_ listener: Entrance) -> Bool { servesAll || (servesControllers && listener.peers == .controllers) }
+        func serves(_ listener: ListenerDescriptor) -> Bool {
+            servesAll || (servesControllers && listener.peers == .controllers)
+        }
     }
 
     package init(_ replicas: ReplicaService) {
-        (self.replicas, node) = (replicas, replicas.node)
+        self.replicas = replicas
+        node = replicas.node
         loops = PerLoop(count: node.environment.loops.count)
         connectionGate = Mutex(ConnectionGate(node.configuration.quotaWindow))
-        clientLimits = ClientLimits(node.environment.network, node.environment.background, node.environment.clock, node.logger)
+        clientLimits = ClientLimits(
+            node.environment.network, pool: node.environment.background, clock: node.environment.clock,
+            logger: node.logger)
     }
 
     /// Whether clients are served.
@@ -71,17 +80,18 @@ package final class Listeners: Sendable {
 
     /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
     package func open(
-        _ entrance: Entrance, as service: OpenPort.Service, for listener: Listener, at address: SocketAddress,
+        _ descriptor: ListenerDescriptor, as service: OpenPort.Service, for listener: Listener,
+        at address: SocketAddress,
         on network: any Network
     ) throws(StartFailure) -> SocketAddress {
-        clientLimits.update(replicas.setting(ClientLimits.key) ?? "")
+        clientLimits.update(replicas.setting(ClientLimits.settingName) ?? "")
         do throws(NetworkError) {
-            let socket = try network.listen(address) { self.accept($0, entrance) }
+            let socket = try network.listen(address) { self.accept($0, listener: descriptor) }
             state.withLock { $0.sockets.append(socket) }
             register(OpenPort(service, listener: listener, address: socket.address))
             return socket.address
         } catch {
-            throw .network("\(entrance.name)://\(address.host):\(address.port)", error)
+            throw .network("\(descriptor.name)://\(address.host):\(address.port)", error)
         }
     }
 
@@ -91,7 +101,7 @@ package final class Listeners: Sendable {
     /// Adds a port to `openPorts`. Only the HTTP listeners, which open before the broker exists, call this directly.
     package func register(_ port: OpenPort) { state.withLock { $0.ports.append(port) } }
 
-    private func accept(_ transport: any Transport, _ listener: Entrance) {
+    private func accept(_ transport: any Transport, listener: ListenerDescriptor) {
         let confined = Confined(transport, to: transport.loop)
         let isServed = state.withLock { state in
             if !state.serves(listener) { state.early.append((confined, listener)) }
@@ -108,7 +118,9 @@ package final class Listeners: Sendable {
             state.early = early.filter { !state.serves($0.listener) }
             return early.filter { state.serves($0.listener) }
         }
-        for (transport, listener) in due { transport.confinement.post { self.accept(transport.value, listener) } }
+        for (transport, listener) in due {
+            transport.confinement.post { self.accept(transport.value, listener: listener) }
+        }
     }
 
     /// Closes connections without requests for `connections.max.idle.ms`, and those that send a message too slowly.
@@ -121,8 +133,11 @@ package final class Listeners: Sendable {
         for socket in state.withLock({ $0.sockets }) { socket.close() }
     }
 
-    /// Returns false if another such message is under way; then `LoopConnections.admitWaiting` is called at its end.
-    func beginHugeMessage(from sender: RequestMemory.Sender) -> Bool { hugeMessages.withLock { $0.insert(sender).inserted } }
+    /// Returns false if another huge message is being read. `LoopConnections.admitWaiting` is called when that one
+    /// ends.
+    func beginHugeMessage(from sender: RequestMemory.Sender) -> Bool {
+        hugeMessages.withLock { $0.insert(sender).inserted }
+    }
 
     func endHugeMessage(from sender: RequestMemory.Sender) {
         hugeMessages.withLock { _ = $0.remove(sender) }
@@ -131,7 +146,7 @@ package final class Listeners: Sendable {
 }
 
 extension NodeConfiguration {
-    /// The time over which quotas count.
+    /// The measurement window for quotas.
     package var quotaWindow: QuotaWindow {
         QuotaWindow(count: int("quota.window.num"), length: .seconds(Int64(int("quota.window.size.seconds"))))
     }

@@ -1,7 +1,7 @@
-// The connections of one event loop, of all protocols: admits them, shares the loop's memory for messages among them, closes idle ones, and
-// drains them when the node stops.
+// Manages one event loop's connections for all protocols: admission, request memory, idle timeouts, and draining at
+// shutdown.
 //
-// Owner: the loop.
+// Owner: the event loop.
 
 import Basics
 import Bytes
@@ -20,7 +20,7 @@ package final class LoopConnections {
     private let listeners: Listeners
     let clientMemory: RequestMemory
     let brokerMemory: RequestMemory
-    private let idleMax: Duration
+    private let idleTimeout: Duration
     private var connections: [ObjectIdentifier: Connection] = [:]
     private var lastIdleCheck: Instant
     private var isDraining = false
@@ -28,45 +28,49 @@ package final class LoopConnections {
     /// Open connections by listener.
     package private(set) var counts: [String: Int] = [:]
     package private(set) var acceptedCount = 0
-    /// Connections that waited to be read or closed, since they came too fast.
+    /// Connections delayed by a creation rate limit.
     package private(set) var delayedCount = 0
     /// Connections that were closed at once, by the limit that they exceeded.
     package private(set) var refusedCounts: [String: Int] = [:]
 
     /// Call it inside `loop`.
-    package init(_ loop: any EventLoop, _ listeners: Listeners) {
+    package init(_ loop: any EventLoop, listeners: Listeners) {
         let node = listeners.node
-        (self.loop, self.listeners, logger, lastIdleCheck) = (loop, listeners, node.logger, loop.now)
+        self.loop = loop
+        self.listeners = listeners
+        logger = node.logger
+        lastIdleCheck = loop.now
         let queued = node.configuration.int("queued.max.request.bytes")
         let share = (queued > 0 ? queued : node.environment.memoryBytes / 4) / node.environment.loops.count
-        clientMemory = RequestMemory(for: .clients, bytesMax: share, listeners)
-        brokerMemory = RequestMemory(for: .brokers, bytesMax: share / 4, listeners)
+        clientMemory = RequestMemory(for: .clients, maxBytes: share, listeners: listeners)
+        brokerMemory = RequestMemory(for: .brokers, maxBytes: share / 4, listeners: listeners)
         let idle = node.configuration.int("connections.max.idle.ms")
-        idleMax = idle < 0 ? .seconds(Int64.max / 2_000_000_000) : .milliseconds(idle)
+        idleTimeout = idle < 0 ? .seconds(Int64.max / 2_000_000_000) : .milliseconds(idle)
         listeners.loops.set(self, in: loop)
     }
 
     /// Connections in the order in which they were accepted.
-    private var inOrder: [Connection] { connections.values.sorted { $0.number < $1.number } }
+    private var sortedConnections: [Connection] { connections.values.sorted { $0.number < $1.number } }
 
     /// The sessions of all connections, unsorted.
     package var sessions: [any Session] { connections.values.compactMap(\.session) }
 
-    /// The connections as people see them.
+    /// Connection details for the console and CLI.
     package var descriptions: [OpenConnection] {
         connections.values.map { connection in
             OpenConnection(
                 number: connection.number, software: connection.session?.software,
                 principal: connection.session?.principal ?? .anonymous, address: connection.transport.remoteAddress,
                 listener: connection.listener.name, age: loop.now - connection.openedAt,
-                silence: loop.now - connection.traffic.lastActive, throttled: connection.mute.map { $0.end - loop.now },
+                idleTime: loop.now - connection.traffic.lastActive,
+                throttled: connection.mute.map { $0.end - loop.now },
                 rates: connection.traffic.rates(at: loop.now, openedAt: connection.openedAt))
         }
     }
 
     // MARK: Admission
 
-    func accept(_ transport: any Transport, listener: Entrance) {
+    func accept(_ transport: any Transport, listener: ListenerDescriptor) {
         guard !isDraining, listeners.hasFilesForClients() else { return transport.close() }
         let host = transport.remoteAddress.host
         switch listeners.admitConnection(from: host, on: listener, at: loop.now) {
@@ -75,14 +79,14 @@ package final class LoopConnections {
             listeners.logExcess(of: host, on: listener, beyond: limit)
             after(delay) { transport.close() }
         case .admittedInPlaceOfOther(let delay):
-            listeners.makeRoom(from: loop.index)
-            after(delay) { self.open(transport, host, listener) }
-        case .admitted(let delay): after(delay) { self.open(transport, host, listener) }
+            listeners.evictIdleConnection(from: loop.index)
+            after(delay) { self.open(transport, host: host, listener: listener) }
+        case .admitted(let delay): after(delay) { self.open(transport, host: host, listener: listener) }
         }
     }
 
     /// Runs `action` at once, or when a new connection has waited for `delay`.
-    private func after(_ delay: Duration, _ action: @escaping () -> Void) {
+    private func after(_ delay: Duration, action: @escaping () -> Void) {
         guard delay > .zero else { return action() }
         delayedCount += 1
         _ = loop.schedule(at: loop.now + delay) {
@@ -92,13 +96,14 @@ package final class LoopConnections {
     }
 
     /// Begins to read an admitted connection.
-    private func open(_ transport: any Transport, _ host: String, _ listener: Entrance) {
+    private func open(_ transport: any Transport, host: String, listener: ListenerDescriptor) {
         guard !isDraining else {
             listeners.releaseConnection(from: host, on: listener)
             return transport.close()
         }
         acceptedCount += 1
-        let connection = Connection(transport, listener, self, number: UInt64(loop.index) << 48 | UInt64(acceptedCount))
+        let connection = Connection(
+            transport, listener: listener, owner: self, number: UInt64(loop.index) << 48 | UInt64(acceptedCount))
         connections[ObjectIdentifier(connection)] = connection
         counts[listener.name, default: 0] += 1
         connection.start(listener.makeSession(connection))
@@ -111,7 +116,7 @@ package final class LoopConnections {
         if connections.isEmpty { finishDraining() }
     }
 
-    // MARK: Bytes of messages
+    // MARK: Request memory
 
     package var heldBytes: Int { clientMemory.heldBytes + brokerMemory.heldBytes }
 
@@ -122,7 +127,7 @@ package final class LoopConnections {
 
     // MARK: Closing
 
-    /// Closes idle connections, and those that send a request too slowly. Frees the blocks that no request needs.
+    /// Closes idle connections and those that send a request too slowly, and frees unused buffers.
     func closeIdle() {
         loop.buffers.freeUnneeded()
         let now = loop.now
@@ -133,14 +138,17 @@ package final class LoopConnections {
         for connection in slow.sorted(by: { $0.number < $1.number }) {
             connection.close("its request arrived too slowly")
         }
-        let idle = connections.values.filter { $0.listener.closesIdleConnections && now - $0.traffic.lastActive > idleMax }
+        let idle = connections.values.filter {
+            $0.listener.closesIdleConnections && now - $0.traffic.lastActive > idleTimeout
+        }
         for connection in idle.sorted(by: { $0.number < $1.number }) { connection.close("idle") }
     }
 
     /// Closes the connection of a client that has been silent for longest; returns false if there is none.
     func closeIdlest() -> Bool {
         let clients = connections.values.filter { !$0.listener.isForNodes }
-        guard let idlest = clients.min(by: { ($0.traffic.lastActive, $0.number) < ($1.traffic.lastActive, $1.number) }) else {
+        guard let idlest = clients.min(by: { ($0.traffic.lastActive, $0.number) < ($1.traffic.lastActive, $1.number) })
+        else {
             return false
         }
         idlest.close("a node needs its place (max.connections)")
@@ -149,18 +157,21 @@ package final class LoopConnections {
 
     /// Closes the connections with these numbers, and returns how many there were. The clients may connect again.
     package func close(_ numbers: Set<UInt64>) -> Int {
-        let named = inOrder.filter { numbers.contains($0.number) }
+        let named = sortedConnections.filter { numbers.contains($0.number) }
         for connection in named { connection.close("somebody has closed it by the console or a command") }
         return named.count
     }
 
     /// Lets all sessions finish what they have, closes all connections, then calls `completion`.
     package func drain(_ completion: @escaping () -> Void) {
-        (isDraining, onDrained) = (true, completion)
+        isDraining = true
+        onDrained = completion
         guard !connections.isEmpty else { return finishDraining() }
-        for connection in inOrder { connection.drain() }
+        for connection in sortedConnections { connection.drain() }
         _ = loop.schedule(at: loop.now + LoopConnections.drainTimeout) {
-            for connection in self.inOrder { connection.close("the node stops, and the peer has not read its responses in time") }
+            for connection in self.sortedConnections {
+                connection.close("the node stops, and the peer has not read its responses in time")
+            }
         }
     }
 

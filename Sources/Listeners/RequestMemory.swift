@@ -1,7 +1,7 @@
-// The memory of one event loop for incoming requests and messages, from their first bytes until they are handled.
+// One event loop's memory budget for incoming requests and messages, from their first bytes until they are handled.
 //
-// Clients and brokers have separate budgets. A client's request often completes only after another broker has read a request from this
-// one, so with a shared budget two busy brokers would wait for each other.
+// Clients and brokers have separate budgets. A client's request often completes only after another broker has read a
+// request from this one, so with a shared budget two busy brokers would wait for each other.
 //
 // Owner: the loop.
 
@@ -12,32 +12,32 @@ package final class RequestMemory {
     }
 
     /// Shorter messages never count as huge.
-    private static let hugeMin = 1 << 20
+    private static let minHugeBytes = 1 << 20
 
     private let sender: Sender
     private let listeners: Listeners
-    private let heldBytesMax: Int
+    private let maxHeldBytes: Int
     /// Bytes of messages that are not handled, including those that have arrived in part. Never negative.
     var heldBytes = 0
     /// One of those messages is larger than the whole budget.
     private var hasHugeMessage = false
-    /// Resumes the connections that wait for room, in the order in which they began to wait.
+    /// Connections waiting for memory, in FIFO order.
     private var waiters: [() -> Void] = []
 
-    init(for sender: Sender, bytesMax: Int, _ listeners: Listeners) {
+    init(for sender: Sender, maxBytes: Int, listeners: Listeners) {
         self.sender = sender
         self.listeners = listeners
-        heldBytesMax = max(bytesMax, 1)
+        maxHeldBytes = max(maxBytes, 1)
     }
 
-    package var hasRoom: Bool { heldBytes < heldBytesMax }
+    package var hasCapacity: Bool { heldBytes < maxHeldBytes }
 
-    /// Whether a message of `count` bytes may arrive now. If so, the caller holds them. Of the messages that exceed a whole budget, the node
-    /// reads one at a time from clients and one from brokers.
+    /// Whether a message of `count` bytes may be read now; if so, the caller must account for it. Messages larger than
+    /// a whole budget are read one at a time per node, separately for clients and brokers.
     func admits(_ count: Int) -> Bool {
-        guard hasRoom else { return false }
-        // A shorter one may have arrived whole, and so without this check.
-        guard count > max(heldBytesMax, RequestMemory.hugeMin) else { return true }
+        guard hasCapacity else { return false }
+        // Exempt smaller messages, which can arrive in one read and bypass this check anyway.
+        guard count > max(maxHeldBytes, RequestMemory.minHugeBytes) else { return true }
         hasHugeMessage = hasHugeMessage || listeners.beginHugeMessage(from: sender)
         return hasHugeMessage
     }
@@ -45,7 +45,7 @@ package final class RequestMemory {
     package func release(_ count: Int) {
         precondition(count <= heldBytes, "only bytes that were held are released")
         heldBytes -= count
-        if hasHugeMessage, hasRoom {
+        if hasHugeMessage, hasCapacity {
             hasHugeMessage = false
             listeners.endHugeMessage(from: sender)
         }
@@ -53,9 +53,11 @@ package final class RequestMemory {
     }
 
     func admitWaiting() {
-        guard !waiters.isEmpty, hasRoom else { return }
+        guard !waiters.isEmpty, hasCapacity else { return }
         for resume in exchange(&waiters, with: []) { resume() }
     }
 
-    func awaitRoom(_ connection: Connection) { waiters.append { [weak connection] in connection?.roomReturned() } }
+    func awaitCapacity(_ connection: Connection) {
+        waiters.append { [weak connection] in connection?.capacityAvailable() }
+    }
 }

@@ -25,7 +25,8 @@ package struct LeaderEpochs: Hashable, Sendable {
     /// `entries[i].epoch < entries[i + 1].epoch` and `entries[i].start <= entries[i + 1].start`.
     package private(set) var entries: [Entry] = [] {
         didSet {
-            guard entries.count >= 2, case let (before, last) = (entries[entries.count - 2], entries[entries.count - 1]) else {
+            guard entries.count >= 2, case let (before, last) = (entries[entries.count - 2], entries[entries.count - 1])
+            else {
                 return
             }
             precondition(before.epoch < last.epoch && before.start <= last.start, "the epochs of a log only rise")
@@ -36,8 +37,8 @@ package struct LeaderEpochs: Hashable, Sendable {
 
     package var latest: LeaderEpoch? { entries.last?.epoch }
 
-    /// Records that `epoch` begins at `start`. Removes the epochs that are not lower, or do not begin earlier: they have no records.
-    /// Returns whether anything changed.
+    /// Records that `epoch` begins at `start`. Removes the epochs that are not lower, or do not begin earlier: they
+    /// have no records. Returns whether anything changed.
     @discardableResult
     package mutating func begin(_ epoch: LeaderEpoch, at start: Offset) -> Bool {
         if let last = entries.last, last.epoch == epoch, last.start <= start { return false }
@@ -52,10 +53,13 @@ package struct LeaderEpochs: Hashable, Sendable {
         epoch > latest ?? .none && begin(epoch, at: start)
     }
 
-    /// Returns the greatest epoch that is not above `epoch`, and its end offset: the start of the next epoch, or `end` for the latest. If
-    /// all epochs of the log are above `epoch`, returns `epoch` and the start of the first (KIP-101, KIP-279). Nil if there are none.
+    /// Returns the greatest epoch that is not above `epoch`, and its end offset: the start of the next epoch, or `end`
+    /// for the latest. If all epochs of the log are above `epoch`, returns `epoch` and the start of the first (KIP-101,
+    /// KIP-279). Nil if there are none.
     package func endOffset(for epoch: LeaderEpoch, end: Offset) -> (epoch: LeaderEpoch, end: Offset)? {
-        guard let index = entries.lastIndex(where: { $0.epoch <= epoch }) else { return entries.first.map { (epoch, $0.start) } }
+        guard let index = entries.lastIndex(where: { $0.epoch <= epoch }) else {
+            return entries.first.map { (epoch, $0.start) }
+        }
         let next = index + 1 < entries.count ? entries[index + 1].start : end
         return (entries[index].epoch, next)
     }
@@ -83,11 +87,12 @@ package struct LeaderEpochs: Hashable, Sendable {
 
     // MARK: File
 
-    package init?(reading directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package init?(reading directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + LeaderEpochs.fileName
-        guard let lines = try CheckpointFile.read(path, fieldCount: 2, fileSystem) else { return nil }
+        guard let lines = try CheckpointFile.read(path, fieldCount: 2, fileSystem: fileSystem) else { return nil }
         for line in lines {
-            guard let epoch = Int32(line[0]), let start = Int64(line[1]), epoch >= 0, (0..<Int64.max).contains(start) else {
+            guard let epoch = Int32(line[0]), let start = Int64(line[1]), epoch >= 0, (0..<Int64.max).contains(start)
+            else {
                 throw .malformed(path: path, reason: "an entry is not an epoch and an offset")
             }
             guard entries.last.map({ $0.epoch.rawValue < epoch && $0.start.rawValue <= start }) ?? true else {
@@ -97,8 +102,8 @@ package struct LeaderEpochs: Hashable, Sendable {
         }
     }
 
-    package func write(to directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package func write(to directory: String, fileSystem: any FileSystem) throws(StorageError) {
         try CheckpointFile.write(
-            entries.map { "\($0.epoch) \($0.start)" }, to: LeaderEpochs.fileName, in: directory, fileSystem)
+            entries.map { "\($0.epoch) \($0.start)" }, to: LeaderEpochs.fileName, in: directory, fileSystem: fileSystem)
     }
 }

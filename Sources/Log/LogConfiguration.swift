@@ -7,7 +7,7 @@ package struct LogConfiguration: Hashable, Sendable {
     /// `segment.bytes`: a segment ends before it would exceed this.
     package var segmentBytes = 1 << 30
     /// The greatest size of a .log file, also after compaction: Kafka opens no larger one.
-    package var fileBytesMax = Int(Int32.max)
+    package var maxFileBytes = Int(Int32.max)
     /// `segment.ms`: a segment ends when its records span more than this.
     package var segmentAge: Duration = .seconds(7 * 24 * 3600)
     /// `segment.jitter.ms`: the age is shortened by at most this, so that not all partitions roll at once.
@@ -51,7 +51,7 @@ package struct LogConfiguration: Hashable, Sendable {
     }
 
     /// Entries of 8 bytes that an offset index may hold.
-    package var offsetIndexEntriesMax: Int { segmentIndexBytes / OffsetIndex.entrySize }
+    package var maxOffsetIndexEntries: Int { segmentIndexBytes / OffsetIndex.entrySize }
     /// Entries of 12 bytes that a time index may hold.
-    package var timeIndexEntriesMax: Int { segmentIndexBytes / TimeIndex.entrySize }
+    package var maxTimeIndexEntries: Int { segmentIndexBytes / TimeIndex.entrySize }
 }

@@ -1,5 +1,6 @@
-// An append has three steps, which the partition's append lane calls one after the other: `plan` assigns offsets and positions without
-// I/O, `write` writes to the files, `publish` shows the records to readers. `rollBack` follows a failed `write`.
+// An append has three steps, which the partition's append lane calls one after the other: `plan` assigns offsets and
+// positions without I/O, `write` writes to the files, `publish` shows the records to readers. `rollBack` follows a
+// failed `write`.
 
 package import Basics
 import Bytes
@@ -46,7 +47,8 @@ extension PartitionLog {
 
         /// A plan for `count` batches.
         init(for count: Int, behind tail: LogTail, at now: Instant) {
-            (firstOffset, firstPosition) = (tail.endOffset, tail.segmentSize)
+            firstOffset = tail.endOffset
+            firstPosition = tail.segmentSize
             self.now = now
             after = tail
             entries.reserveCapacity(count)
@@ -69,22 +71,22 @@ extension PartitionLog {
         }
 
         mutating func add(
-            _ batch: RecordBatch, _ configuration: LogConfiguration, _ producers: inout ProducerStates
+            _ batch: RecordBatch, configuration: LogConfiguration, producers: inout ProducerStates
         ) {
             guard after.isContinued(by: batch.header) else {
                 misplaced = misplaced ?? batch.header.baseOffset
                 return leaveOut(Outcome(verdict: .outOfOrder, baseOffset: .none))
             }
             let tail = after
-            let admission = after.advance(batch.header, configuration, at: now)
+            let admission = after.advance(batch.header, configuration: configuration, at: now)
             if admission.rolls { sealed.append((tail, producers)) }
-            if let entry = add(batch, &producers) { aborted[entries.count] = entry }
+            if let entry = add(batch, producers: &producers) { aborted[entries.count] = entry }
             entries.append(Entry(batch: batch, admission: admission))
             byteCount += batch.header.byteCount
             if leavesOut { outcomes.append(Outcome(verdict: .append, baseOffset: batch.header.baseOffset)) }
         }
 
-        private mutating func add(_ batch: RecordBatch, _ producers: inout ProducerStates) -> AbortedTransaction? {
+        private mutating func add(_ batch: RecordBatch, producers: inout ProducerStates) -> AbortedTransaction? {
             guard batch.header.hasProducerId else { return nil }
             let id = batch.header.producerId
             replacedProducers.append((id, producers.producers[id]))
@@ -97,12 +99,13 @@ extension PartitionLog {
 
     private var activeSegment: Segment { readers.withLock { $0.published.active } }
 
-    /// Assigns the next offsets to `count` batches, in order, and decides where segments end. Touches no file. Leaves out batches that
-    /// repeat earlier ones, skip sequence numbers, come from a fenced producer, or begin a transaction without a permit. `batch` returns the
-    /// batch with that index, and where it comes from. `hasRoom` gets the index of each batch of a producer that is not left out by then.
+    /// Assigns the next offsets to `count` batches, in order, and decides where segments end. Touches no file. Leaves
+    /// out batches that repeat earlier ones, skip sequence numbers, come from a fenced producer, or begin a transaction
+    /// without a permit. `batch` returns the batch with that index, and where it comes from. `hasCapacity` gets the
+    /// index of each batch of a producer that is not left out by then.
     package func plan(
-        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasRoom: ((Int) -> Bool)? = nil,
-        _ batch: (Int) -> (RecordBatch, AppendOrigin)
+        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasCapacity: ((Int) -> Bool)? = nil,
+        batch: (Int) -> (RecordBatch, AppendOrigin)
     ) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
@@ -110,15 +113,15 @@ extension PartitionLog {
             for index in 0..<count {
                 var (batch, origin) = batch(index)
                 var verdict = writer.verdict(on: batch, from: origin)
-                if let hasRoom, verdict == .append, origin.needsRoom, !hasRoom(index) { verdict = .noRoom }
+                if let hasCapacity, verdict == .append, origin.needsDiskSpace, !hasCapacity(index) { verdict = .noRoom }
                 switch verdict {
                 case .append:
                     assert(
                         writer.producers.isInSequence(batch.header, from: origin),
                         "a producer's batches are appended once, in order")
                     batch.assignOffset(plan.after.endOffset, epoch: epoch)
-                    plan.add(batch, configuration, &writer.producers)
-                    writer.permits.remove(for: batch, origin)
+                    plan.add(batch, configuration: configuration, producers: &writer.producers)
+                    writer.permits.remove(for: batch, origin: origin)
                 case .duplicate(let known):
                     plan.leaveOut(Outcome(verdict: verdict, baseOffset: known.baseOffset))
                 case .outOfOrder, .fencedEpoch, .fencedCoordinator, .transactionIsOpen, .transactionIsUnknown, .noRoom:
@@ -134,15 +137,15 @@ extension PartitionLog {
         plan(batches.count, epoch: epoch, at: now) { (batches[$0], .trusted) }
     }
 
-    /// Plans batches whose offsets a leader has assigned (replication, the metadata log). `write` refuses the plan if a batch does not
-    /// continue the log.
+    /// Plans batches whose offsets a leader has assigned (replication, the metadata log). `write` refuses the plan if a
+    /// batch does not continue the log.
     package func planReplicated(_ batches: [RecordBatch], at now: Instant) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
             var plan = AppendPlan(for: batches.count, behind: writer.tail, at: now)
             for batch in batches {
-                plan.add(batch, configuration, &writer.producers)
-                writer.permits.remove(for: batch, .trusted)
+                plan.add(batch, configuration: configuration, producers: &writer.producers)
+                writer.permits.remove(for: batch, origin: .trusted)
             }
             return plan
         }
@@ -152,7 +155,8 @@ extension PartitionLog {
     package func write(_ plan: inout AppendPlan) throws(StorageError) {
         if let misplaced = plan.misplaced {
             throw .malformed(
-                path: directory, reason: "a batch has offset \(misplaced), and the log goes on at offset \(plan.endOffset)")
+                path: directory,
+                reason: "a batch has offset \(misplaced), and the log goes on at offset \(plan.endOffset)")
         }
         try truncateFailedWrite()
         var segment = activeSegment
@@ -164,9 +168,11 @@ extension PartitionLog {
             }
             var end = index + 1
             while end < plan.entries.count, !plan.entries[end].admission.rolls { end += 1 }
-            let (file, position) = (try segment.file(), plan.entries[index].admission.position)
+            let file = try segment.file()
+            let position = plan.entries[index].admission.position
             let lastPosition = plan.entries[end - 1].admission.position
-            segment.allocateSpace(in: file, from: position, to: lastPosition + plan.entries[end - 1].batch.header.byteCount)
+            segment.allocateSpace(
+                in: file, from: position, to: lastPosition + plan.entries[end - 1].batch.header.byteCount)
             if end == index + 1 {
                 try file.storage.write(plan.entries[index].batch.bytes, at: position)
             } else {
@@ -178,9 +184,10 @@ extension PartitionLog {
 
     func beginSegment(at base: Offset) throws(StorageError) -> Segment {
         let (location, configuration) = readers.withLock { ($0.location, $0.configuration) }
-        let path = location.directory + "/" + SegmentFiles.name(base, .log)
+        let path = location.directory + "/" + SegmentFiles.name(base, kind: .log)
         return Segment(
-            active: try location.fileSystem.storage.open(path, .replace), base: base, directory: location.directory,
+            active: try location.fileSystem.storage.open(path, mode: .replace), base: base,
+            directory: location.directory,
             fileSystem: location.fileSystem, capacity: configuration.segmentBytes, handles: handles)
     }
 
@@ -191,7 +198,7 @@ extension PartitionLog {
         for index in plan.entries.indices {
             let admission = plan.entries[index].admission
             if admission.rolls, let (next, ended) = rolled.next() {
-                seal(current, ended.tail)
+                seal(current, tail: ended.tail)
                 writer.withLock { $0.snapshots.append((next.base, ended.producers)) }
                 publishSegment(next, behind: plan.entries[..<index])
                 current = next
@@ -208,7 +215,9 @@ extension PartitionLog {
             readers.learnEpochs(of: plan.entries[...])
             readers.published.end = plan.after.endOffset
             readers.published.activeSize = plan.after.segmentSize
-            if !plan.rolls, !plan.entries.isEmpty { readers.published.lastAppend = (plan.firstOffset, plan.firstPosition) }
+            if !plan.rolls, !plan.entries.isEmpty {
+                readers.published.lastAppend = (plan.firstOffset, plan.firstPosition)
+            }
         }
         let byteCount = plan.byteCount
         guard byteCount > 0 else { return }
@@ -217,7 +226,7 @@ extension PartitionLog {
     }
 
     /// Ends a segment. If its indexes cannot be written, they stay in memory, and the next start rebuilds the files.
-    private func seal(_ segment: Segment, _ tail: LogTail) {
+    private func seal(_ segment: Segment, tail: LogTail) {
         precondition(segment.base == tail.segmentBase, "the segment that ends is the one that was written")
         segment.setSealedSize(tail.segmentSize)
         do {
@@ -244,7 +253,7 @@ extension PartitionLog {
     func rollEmpty(behind ended: LogTail) throws(StorageError) {
         try truncateFailedWrite()
         let next = try beginSegment(at: ended.endOffset)
-        seal(view.active, ended)
+        seal(view.active, tail: ended)
         writer.withLock { writer in
             writer.snapshots.append((next.base, writer.producers))
             writer.tail.beginSegment(at: ended.endOffset)

@@ -1,5 +1,5 @@
-// Reads of single record batches: their headers, and where each lies in its segment's file. Share groups need to know the borders of batches,
-// and send only those with records for the member.
+// Reads of single record batches: their headers, and where each lies in its segment's file. Share groups need to know
+// the borders of batches, and send only those with records for the member.
 
 package import Basics
 package import Bytes
@@ -12,7 +12,7 @@ package struct LoggedBatch: Sendable {
     package let region: FileRegion
     private let file: any File
 
-    fileprivate init(_ header: BatchHeader, _ file: any File, at position: Int) {
+    fileprivate init(_ header: BatchHeader, file: any File, at position: Int) {
         self.header = header
         self.file = file
         region = FileRegion(source: file.source, position: position, count: header.byteCount)
@@ -34,44 +34,48 @@ package struct LoggedBatch: Sendable {
 }
 
 extension PartitionLog {
-    /// Returns the batches from the one that holds `offset` on, none that begins at `limit` or later, up to `recordsMax` offsets and
-    /// `bytesMax` bytes. The first batch may have more. They are of one segment: another read may find more of them.
+    /// Returns the batches from the one that holds `offset` on, none that begins at `limit` or later, up to
+    /// `maxRecords` offsets and `maxBytes` bytes. The first batch may have more. They are of one segment: another read
+    /// may find more of them.
     package func batches(
-        from offset: Offset, limit: Offset, recordsMax: Int, bytesMax: Int, _ wait: DiskAccess
+        from offset: Offset, limit: Offset, maxRecords: Int, maxBytes: Int, wait: DiskAccess
     ) throws(LogReadError) -> [LoggedBatch] {
         try readSegments(wait) { view throws(LogReadError) in
             func read(_ view: Published) throws(LogReadError) -> [LoggedBatch] {
                 let limit = min(limit, view.end)
                 var found: [LoggedBatch] = []
-                try withBatch(at: offset, below: limit, in: view, wait) { first, reading, _ throws(StorageError) in
+                try withBatch(at: offset, below: limit, in: view, wait: wait) {
+                    first, reading, _ throws(StorageError) in
                     guard first.header.baseOffset < limit else { return }
-                    found = try batches(from: first, limit, recordsMax, bytesMax, &reading)
+                    found = try batches(
+                        from: first, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, reading: &reading)
                 }
                 return found
             }
             guard view.isInBucket(offset) else { return try read(view) }
-            return try readPiece(holding: offset, of: view) { piece throws(LogReadError) in
-                let found = try read(piece)
-                return (found, found.last?.header.nextOffset == piece.end)
+            return try readChunk(holding: offset, of: view) { chunk throws(LogReadError) in
+                let found = try read(chunk)
+                return (found, found.last?.header.nextOffset == chunk.end)
             }
         }
     }
 
-    /// Ends the mapping of the segment with `offset`, for a reader that will not come back to it: its pages count as memory of the process.
+    /// Ends the mapping of the segment with `offset`, for a reader that will not come back to it: its pages count as
+    /// memory of the process.
     package func unmapSegment(holding offset: Offset) {
         let view = view
         view.segments[PartitionLog.segmentIndex(holding: offset, in: view)].unmap()
     }
 
     private func batches(
-        from first: (position: Int, header: BatchHeader), _ limit: Offset, _ recordsMax: Int, _ bytesMax: Int,
-        _ reading: inout SegmentReading
+        from first: (position: Int, header: BatchHeader), limit: Offset, maxRecords: Int, maxBytes: Int,
+        reading: inout SegmentReading
     ) throws(StorageError) -> [LoggedBatch] {
         var found = [first]
         var end = first.position + first.header.byteCount
-        while let next = try next(at: end, &reading), next.position == end, next.header.baseOffset < limit,
-            next.header.baseOffset - first.header.baseOffset < Int64(recordsMax),
-            end + next.header.byteCount - first.position <= bytesMax
+        while let next = try next(at: end, reading: &reading), next.position == end, next.header.baseOffset < limit,
+            next.header.baseOffset - first.header.baseOffset < Int64(maxRecords),
+            end + next.header.byteCount - first.position <= maxBytes
         {
             found.append(next)
             end += next.header.byteCount
@@ -82,12 +86,12 @@ extension PartitionLog {
         guard let last = found.last else { return [] }
         try reading.load(first.position..<last.position + last.header.byteCount)
         let file = try reading.segment.file()
-        return found.map { LoggedBatch($1, file, at: $0) }
+        return found.map { LoggedBatch($1, file: file, at: $0) }
     }
 
     /// Returns nil at the end, and at the header of a damaged batch.
     private func next(
-        at position: Int, _ reading: inout SegmentReading
+        at position: Int, reading: inout SegmentReading
     ) throws(StorageError) -> (position: Int, header: BatchHeader)? {
         do throws(StorageError) {
             return try reading.next(at: position)
@@ -108,28 +112,36 @@ package struct LogPlace: Hashable, Sendable {
 
 extension PartitionLog {
     /// Returns the place of the record at `offset`, or of the next one; else the end of the log.
-    package func place(of offset: Offset, _ wait: DiskAccess) throws(LogReadError) -> LogPlace {
+    package func place(of offset: Offset, wait: DiskAccess) throws(LogReadError) -> LogPlace {
         try readSegments(wait) { view throws(LogReadError) in
             var place = LogPlace(segment: view.active.base, position: view.activeSize)
-            try withBatch(at: min(max(offset, view.localStartOffset), view.end), below: view.end, in: view, wait) {
+            try withBatch(at: min(max(offset, view.localStartOffset), view.end), below: view.end, in: view, wait: wait)
+            {
                 first, _, index in
                 place = LogPlace(
-                    segment: view.segments[index].base, position: first.position + first.header.byteCount(below: offset))
+                    segment: view.segments[index].base, position: first.position + first.header.byteCount(below: offset)
+                )
             }
             return place
         }
     }
 
     /// Returns the offset below which the records from `offset` on have at least `count` bytes, or `limit`.
-    package func offset(_ count: Int, bytesAfter offset: Offset, limit: Offset, _ wait: DiskAccess) throws(LogReadError) -> Offset {
-        var (next, left) = (offset, count)
+    package func offset(_ count: Int, bytesAfter offset: Offset, limit: Offset, wait: DiskAccess) throws(LogReadError)
+        -> Offset
+    {
+        var next = offset
+        var left = count
         while left > 0, next < limit {
-            let found = try batches(from: next, limit: limit, recordsMax: 10_000, bytesMax: min(left, 4 << 20), wait)
+            let found = try batches(
+                from: next, limit: limit, maxRecords: 10_000, maxBytes: min(left, 4 << 20), wait: wait)
             guard !found.isEmpty else { break }
             for header in found.map(\.header) where left > 0 {
                 left += header.byteCount(below: next)
                 let records = Int(header.nextOffset - header.baseOffset)
-                next = header.baseOffset + Int64((min(left, header.byteCount) * records + header.byteCount - 1) / header.byteCount)
+                next =
+                    header.baseOffset
+                    + Int64((min(left, header.byteCount) * records + header.byteCount - 1) / header.byteCount)
                 left -= header.byteCount
             }
         }

@@ -29,7 +29,8 @@ extension PartitionLog {
     /// Records that a batch cannot be read: no compaction begins any more.
     package func recordUncleanable() { durability.withLock { $0.compaction.isUncleanable = true } }
 
-    /// Records that `run` has compacted everything below `offset`. Does nothing if the log was moved since the run began.
+    /// Records that `run` has compacted everything below `offset`. Does nothing if the log was moved since the run
+    /// began.
     package func recordCompacted(below offset: Offset, by run: CompactionRun) {
         durability.withLock { durability in
             if durability.compaction.moveCount == run.moveCount { durability.compaction.cleaned = offset }
@@ -46,24 +47,24 @@ extension PartitionLog {
         let view = view
         let configuration = configuration
         return CleanableRange(
-            try compactionFacts(view, withIndexes: false), configuration, startOffset: view.startOffset,
+            try compactionInfo(view, withIndexes: false), configuration: configuration, startOffset: view.startOffset,
             cleaned: compaction.cleaned, stable: min(stable, recoveryPoint), now: now)
     }
 
-    func compactionFacts(_ view: Published, withIndexes: Bool) throws(StorageError) -> [CompactionFacts] {
+    func compactionInfo(_ view: Published, withIndexes: Bool) throws(StorageError) -> [CompactionSegmentInfo] {
         let needsFirstTimestamp = configuration.compactionLagMaxMilliseconds < .max
-        var all: [CompactionFacts] = []
+        var all: [CompactionSegmentInfo] = []
         for index in view.segments.indices {
-            var facts = CompactionFacts(try facts(of: index, in: view))
+            var metadata = CompactionSegmentInfo(try metadata(of: index, in: view))
             let segment = view.segments[index]
-            if needsFirstTimestamp, facts.segment.size >= BatchHeader.size {
-                facts.firstTimestamp = try segment.firstTimestamp(isSealed: !facts.segment.isActive)
+            if needsFirstTimestamp, metadata.segment.size >= BatchHeader.size {
+                metadata.firstTimestamp = try segment.firstTimestamp(isSealed: !metadata.segment.isActive)
             }
-            if withIndexes, !facts.segment.isActive {
-                facts.offsetIndexBytes = try fileSize(segment.path(.offsetIndex))
-                facts.timeIndexBytes = try fileSize(segment.path(.timeIndex))
+            if withIndexes, !metadata.segment.isActive {
+                metadata.offsetIndexBytes = try fileSize(segment.path(.offsetIndex))
+                metadata.timeIndexBytes = try fileSize(segment.path(.timeIndex))
             }
-            all.append(facts)
+            all.append(metadata)
         }
         return all
     }
@@ -79,16 +80,16 @@ extension PartitionLog {
         }
     }
 
-    /// Replaces the segments `old` by the compacted one at `base`, which has `size` bytes. Returns the paths of the old files, which
-    /// readers may still have open. Throws `.closed` if the old segments are not in the log any more. A failure after the first rename
-    /// ends the maintenance of the log: the next start finishes the replacement.
+    /// Replaces the segments `old` by the compacted one at `base`, which has `size` bytes. Returns the paths of the old
+    /// files, which readers may still have open. Throws `.closed` if the old segments are not in the log any more. A
+    /// failure after the first rename ends the maintenance of the log: the next start finishes the replacement.
     func swap(_ old: [Segment], with base: Offset, size: Int) throws(StorageError) -> [String] {
         var hasBegun = false
         do {
             return try withMaintenanceLock { () throws(StorageError) in
                 guard let range = position(of: old) else { throw .closed }
                 hasBegun = true
-                return try swapNames(old, base, size, range)
+                return try swapNames(old, base: base, size: size, range: range)
             }
         } catch {
             if hasBegun { endMaintenance() }
@@ -97,18 +98,19 @@ extension PartitionLog {
     }
 
     private func swapNames(
-        _ old: [Segment], _ base: Offset, _ size: Int, _ range: Range<Int>
+        _ old: [Segment], base: Offset, size: Int, range: Range<Int>
     ) throws(StorageError) -> [String] {
         let end = view.segments[range.upperBound].base
         try SegmentSwap.rename(
-            base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem)
+            base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem: fileSystem)
         // If a later step fails, readers use the open files until the next start.
         for segment in old { try segment.openAll() }
         for segment in old { segment.closeFiles() }
         let paths = try markDeleted(old[...]) { $0 > base && $0 < end }
-        try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem)
+        try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
         let new = Segment(
-            sealedAt: size, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem), isChecked: true,
+            sealedAt: size, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
+            isChecked: true,
             handles: handles)
         // Appends add segments after the range, and removals need the maintenance lock: the range has not moved.
         readers.withLock { $0.published.segments.replaceSubrange(range, with: [new]) }

@@ -1,7 +1,8 @@
 // Syncs of a log: they make files durable and raise the recovery point.
 //
-// Invariant: everything below the recovery point is synced: batches, the indexes of sealed segments, and producer snapshots. The
-// next start trusts it. A failed sync takes the log directory offline (`FolderFileSystem`), and nothing is synced there any more.
+// Invariant: everything below the recovery point is synced: batches, the indexes of sealed segments, and producer
+// snapshots. The next start trusts it. A failed sync takes the log directory offline (`DirectoryFileSystem`), and
+// nothing is synced there any more.
 
 import Environment
 package import Basics
@@ -41,8 +42,8 @@ extension PartitionLog {
         return endSync(mark)
     }
 
-    /// Writes the files that a sync needs, and returns what it makes durable; nil if everything is. The caller syncs the files by
-    /// `sync(_:)`, or the whole disk for many logs at once and then calls `endSync` for each of them.
+    /// Writes the files that a sync needs, and returns what it makes durable; nil if everything is. The caller syncs
+    /// the files by `sync(_:)`, or the whole disk for many logs at once and then calls `endSync` for each of them.
     package func beginSync(withActive: Bool = true) throws(StorageError) -> SyncMark? {
         // Without the maintenance lock, which may be held for as long as a disk takes.
         guard isSyncDue(withActive: withActive) else { return nil }
@@ -52,7 +53,8 @@ extension PartitionLog {
                 if withActive { durability.beginSync() }
                 return withActive ? durability.appendedBytes : 0
             }
-            // After the count of bytes, so that it holds all of them; before the snapshots, so that they hold all of its segments.
+            // After the count of bytes, so that it holds all of them; before the snapshots, so that they hold all of
+            // its segments.
             let view = view
             try writeEpochs(fileSystem)
             let hasSnapshots = try writeSnapshots(fileSystem)
@@ -75,8 +77,8 @@ extension PartitionLog {
 
     private func isCurrent(_ mark: SyncMark) -> Bool { mark.view.truncationCount == view.truncationCount }
 
-    /// Raises the recovery point after everything of `mark` was synced. Returns false, and changes nothing, if the log was
-    /// truncated since `beginSync`: other records may have the offsets now.
+    /// Raises the recovery point after everything of `mark` was synced. Returns false, and changes nothing, if the log
+    /// was truncated since `beginSync`: other records may have the offsets now.
     @discardableResult
     package func endSync(_ mark: SyncMark) -> Bool {
         maintenanceLock.withLock { _ in
@@ -131,8 +133,8 @@ extension PartitionLog {
 
     // MARK: Closing
 
-    /// Writes the indexes of the active segment and a producer snapshot, and syncs everything. On a full disk it throws the error,
-    /// after it has synced the records: only the next start takes longer.
+    /// Writes the indexes of the active segment and a producer snapshot, and syncs everything. On a full disk it throws
+    /// the error, after it has synced the records: only the next start takes longer.
     package func close() throws(StorageError) {
         let error = try syncingRecordsOnFullDisk { () throws(StorageError) in
             try writeEnd(fileSystem)
@@ -147,7 +149,8 @@ extension PartitionLog {
     }
 
     /// Runs `body`. If that fails because the disk is full, syncs the records and returns the error.
-    private func syncingRecordsOnFullDisk(_ body: () throws(StorageError) -> Void) throws(StorageError) -> StorageError? {
+    private func syncingRecordsOnFullDisk(_ body: () throws(StorageError) -> Void) throws(StorageError) -> StorageError?
+    {
         do throws(StorageError) {
             try body()
             return nil
@@ -164,8 +167,8 @@ extension PartitionLog {
         try maintenanceLock.withLock { _ throws(StorageError) in try syncFiles(everything) }
     }
 
-    /// Closes the log together with others: writes its files through `batch`. The caller commits the batch, and then calls `endSync`
-    /// with the returned mark.
+    /// Closes the log together with others: writes its files through `batch`. The caller commits the batch, and then
+    /// calls `endSync` with the returned mark.
     package func close(in batch: SyncBatch) throws(StorageError) -> SyncMark? {
         try writeEnd(location.fileSystem.through(batch))
         return try beginSync()
@@ -192,7 +195,7 @@ extension PartitionLog {
     private func writeSnapshots(_ fileSystem: any FileSystem) throws(StorageError) -> Bool {
         let due = writer.withLock { $0.snapshots }
         for (offset, producers) in due {
-            try ProducerSnapshot.write(producers, at: offset, to: directory, fileSystem)
+            try ProducerSnapshot.write(producers, at: offset, to: directory, fileSystem: fileSystem)
         }
         writer.withLock { $0.snapshots.removeAll { entry in due.contains { $0.offset == entry.offset } } }
         return !due.isEmpty

@@ -1,7 +1,7 @@
 // The leader epochs of a log: where the records of each leader begin (KIP-101).
 //
-// Invariant: `leader-epoch-checkpoint` has the epochs of all batches below the recovery point. A start after a crash reads the
-// later ones from the batches. An epoch without a record may be forgotten.
+// Invariant: `leader-epoch-checkpoint` has the epochs of all batches below the recovery point. A start after a crash
+// reads the later ones from the batches. An epoch without a record may be forgotten.
 
 package import Basics
 import Environment
@@ -25,7 +25,7 @@ extension PartitionLog {
     func writeEpochs(_ fileSystem: any FileSystem) throws(StorageError) {
         let epochs = epochs
         guard durability.withLock({ $0.writtenEpochs }) != epochs else { return }
-        try epochs.write(to: directory, fileSystem)
+        try epochs.write(to: directory, fileSystem: fileSystem)
         durability.withLock { $0.writtenEpochs = epochs }
     }
 }

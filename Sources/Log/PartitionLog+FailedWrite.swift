@@ -1,14 +1,15 @@
 // Removal of what a failed write left in the files, for example on a full disk.
 //
-// Invariant: nothing is written after bytes of a failed write. If they cannot be removed at once, the next write, roll or close
-// tries it again first, and fails if that fails.
+// Invariant: nothing is written after bytes of a failed write. If they cannot be removed at once, the next write, roll
+// or close tries it again first, and fails if that fails.
 
 import Basics
 import Environment
 import Synchronization
 
 extension PartitionLog {
-    /// The size of the active segment before a failed write, and the .log files of the segments that it and earlier ones began.
+    /// The size of the active segment before a failed write, and the .log files of the segments that it and earlier
+    /// ones began.
     struct FailedWrite: Sendable {
         var activeSize: Int
         var segments: [String]
@@ -18,7 +19,7 @@ extension PartitionLog {
     package func rollBack(_ plan: AppendPlan) {
         let begun = plan.segments.map { $0.path(.log) }
         let isWritten = writer.withLock { writer in
-            writer.producers.rollBack(to: plan.firstOffset, plan.replacedProducers)
+            writer.producers.rollBack(to: plan.firstOffset, replaced: plan.replacedProducers)
             // `write` refuses every plan then, and this one was made before the truncation.
             guard writer.truncation.isComplete else { return false }
             // Segments of an earlier failed write are still there if `write` could not remove them.
@@ -30,8 +31,8 @@ extension PartitionLog {
         if isWritten { _ = try? truncateFailedWrite() }
     }
 
-    /// Removes what a failed write left, if there is anything. Throws while a truncation of the log is incomplete. Only for the
-    /// thread that has the append lane.
+    /// Removes what a failed write left, if there is anything. Throws while a truncation of the log is incomplete. Only
+    /// for the thread that has the append lane.
     func truncateFailedWrite() throws(StorageError) {
         let (truncation, failed) = writer.withLock { ($0.truncation, $0.failedWrite) }
         switch truncation {
@@ -57,7 +58,8 @@ extension PartitionLog {
         writer.withLock { $0.failedWrite = nil }
     }
 
-    /// Runs `body`, which truncates the log. If it throws, nothing is written to the log until a later truncation succeeds.
+    /// Runs `body`, which truncates the log. If it throws, nothing is written to the log until a later truncation
+    /// succeeds.
     func truncating(_ body: () throws(StorageError) -> Void) throws(StorageError) {
         writer.withLock { $0.truncation = .running }
         readers.withLock { $0.published.truncationCount += 1 }
@@ -70,6 +72,7 @@ extension PartitionLog {
         writer.withLock { $0.truncation = .complete }
     }
 
-    /// A truncation failed in the middle: readers see the shorter log, but its files and the state of producers may not match.
+    /// A truncation failed in the middle: readers see the shorter log, but its files and the state of producers may not
+    /// match.
     package var needsTruncationRetry: Bool { writer.withLock { !$0.truncation.isComplete } }
 }

@@ -1,4 +1,5 @@
-// Detection of records that a log had when the node ran last and lacks now, and empty batches for offsets that no replica has.
+// Detection of records that a log had when the node ran last and lacks now, and empty batches for offsets that no
+// replica has.
 
 package import Basics
 import Bytes
@@ -78,16 +79,17 @@ extension PartitionLog {
     }
 
     /// The most offsets that one batch can have.
-    private static let batchOffsetsMax = Int64(Int32.max) + 1
+    private static let maxBatchOffsets = Int64(Int32.max) + 1
     /// The most batches that one call of `fill` appends.
-    private static let fillBatchesMax: Int64 = 16
+    private static let maxFillBatches: Int64 = 16
 
-    /// Appends empty batches up to `offset`, so that no other record gets an offset that a consumer may have read. If `offset` is so far
-    /// away that `fillBatchesMax` batches do not reach it, as with a damaged recovery point, the log has a gap before them. Only while
-    /// nothing else appends. Before anything else is appended, the caller must sync the log and write the checkpoint of the recovery point.
+    /// Appends empty batches up to `offset`, so that no other record gets an offset that a consumer may have read. If
+    /// `offset` is so far away that `maxFillBatches` batches do not reach it, as with a damaged recovery point, the log
+    /// has a gap before them. Only while nothing else appends. Before anything else is appended, the caller must sync
+    /// the log and write the checkpoint of the recovery point.
     package func fill(upTo offset: Offset, at now: Instant) throws(StorageError) {
         while endOffset < offset {
-            let base = max(endOffset, offset + -PartitionLog.fillBatchesMax * PartitionLog.batchOffsetsMax)
+            let base = max(endOffset, offset + -PartitionLog.maxFillBatches * PartitionLog.maxBatchOffsets)
             var builder = RecordBatchBuilder(baseOffset: base, capacity: 0)
             builder.leaderEpoch = epochs.latest ?? LeaderEpoch(0)
             builder.lastOffsetDelta = Int32(clamping: offset - base - 1)

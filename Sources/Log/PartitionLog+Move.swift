@@ -1,7 +1,7 @@
 // Moving a log to another log directory (KIP-113): a complete, synced copy of it there takes its place.
 //
-// Nothing is appended meanwhile. The maintenance lock is held, so that no sync, retention or compaction uses the old paths. Reads that
-// have begun go on with the old files, which they have open.
+// Nothing is appended meanwhile. The maintenance lock is held, so that no sync, retention or compaction uses the old
+// paths. Reads that have begun go on with the old files, which they have open.
 
 package import Basics
 import Environment
@@ -9,16 +9,18 @@ package import Records
 import Synchronization
 
 extension PartitionLog {
-    /// Replaces the files of the log by those of the copy that `open` returns: it has the same records up to the same end, is synced,
-    /// and was opened at its final path. `open` may rename partition directories. Throws `.closed` after `endMaintenance`, and what
-    /// `open` throws; the log is unchanged then.
+    /// Replaces the files of the log by those of the copy that `open` returns: it has the same records up to the same
+    /// end, is synced, and was opened at its final path. `open` may rename partition directories. Throws `.closed`
+    /// after `endMaintenance`, and what `open` throws; the log is unchanged then.
     package func move(_ open: () throws(StorageError) -> PartitionLog) throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWrite()
             let copy = try closingFiles(open)
             precondition(copy.endOffset == endOffset, "a copy ends where its log does")
-            let (tail, closedAt) = (copy.writer.withLock { $0.tail }, copy.durability.withLock { $0.closedAt })
-            let (location, view) = (copy.location, copy.view)
+            let tail = copy.writer.withLock { $0.tail }
+            let closedAt = copy.durability.withLock { $0.closedAt }
+            let location = copy.location
+            let view = copy.view
             writer.withLock { writer in
                 writer.tail = tail
                 // The producers and epochs in memory hold for the copy, and may be more than its batches tell.
@@ -45,8 +47,8 @@ extension PartitionLog {
         }
     }
 
-    /// Runs `open`, which renames the partition directory. Operations on the old path fail with `.closed`, from now on or, if `open`
-    /// throws, until it returns.
+    /// Runs `open`, which renames the partition directory. Operations on the old path fail with `.closed`, from now on
+    /// or, if `open` throws, until it returns.
     private func closingFiles(_ open: () throws(StorageError) -> PartitionLog) throws(StorageError) -> PartitionLog {
         let gate = location.fileSystem.gate
         gate.close()
@@ -58,35 +60,36 @@ extension PartitionLog {
         }
     }
 
-    /// Returns whole batches of about `countMax` bytes, and one at least, from the one that holds `offset` on; none at the end of the
-    /// log. Blocks for the disk. Reads nothing from the bucket.
-    package func batches(from offset: Offset, countMax: Int) throws(StorageError) -> [RecordBatch] {
-        try withSegments { view throws(StorageError) in try batches(view, from: offset, countMax: countMax) }
+    /// Returns whole batches of about `maxCount` bytes, and one at least, from the one that holds `offset` on; none at
+    /// the end of the log. Blocks for the disk. Reads nothing from the bucket.
+    package func batches(from offset: Offset, maxCount: Int) throws(StorageError) -> [RecordBatch] {
+        try withSegments { view throws(StorageError) in try batches(view, from: offset, maxCount: maxCount) }
     }
 
-    private func batches(_ view: Published, from offset: Offset, countMax: Int) throws(StorageError) -> [RecordBatch] {
+    private func batches(_ view: Published, from offset: Offset, maxCount: Int) throws(StorageError) -> [RecordBatch] {
         guard offset < view.end else { return [] }
         guard !view.isInBucket(offset) else { throw .inBucket }
         for index in view.segments.indices[PartitionLog.segmentIndex(holding: offset, in: view)...] {
-            var reading = SegmentReading(self, index, in: view, .mayBlock)
-            let found = try locate(offset, &reading)
+            var reading = SegmentReading(self, index: index, in: view, wait: .mayBlock)
+            let found = try locate(offset, reading: &reading)
             if let damage = reading.passed, damage.offsets.contains(offset) {
                 throw .corrupt(
-                    path: reading.segment.path(.log), position: damage.bytes.lowerBound, reason: damage.cause.description)
+                    path: reading.segment.path(.log), position: damage.bytes.lowerBound,
+                    reason: damage.cause.description)
             }
-            if let found { return try batches(of: index, in: view, from: found, countMax: countMax) }
+            if let found { return try batches(of: index, in: view, from: found, maxCount: maxCount) }
         }
         return []
     }
 
     private func batches(
-        of index: Int, in view: Published, from first: (position: Int, header: BatchHeader), countMax: Int
+        of index: Int, in view: Published, from first: (position: Int, header: BatchHeader), maxCount: Int
     ) throws(StorageError) -> [RecordBatch] {
         let file = try view.segments[index].file()
         var scanner = SegmentScanner(
             file, from: first.position, offset: first.header.baseOffset, fileSize: view.size(of: index))
         var batches: [RecordBatch] = []
-        while batches.isEmpty || scanner.position - first.position < countMax, let batch = try scanner.next() {
+        while batches.isEmpty || scanner.position - first.position < maxCount, let batch = try scanner.next() {
             batches.append(batch)
         }
         if let cause = scanner.cause {

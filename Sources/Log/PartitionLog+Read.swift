@@ -1,7 +1,8 @@
 // Reads of a log: they return a range of one segment's file, which the fetch response sends.
 //
-// The range begins with the batch that holds the fetch offset. It may end inside a batch, which clients ignore, but the first batch is
-// whole (KIP-74). It ends before damage. A read that begins at damage throws an error that says where it is.
+// The range begins with the batch that holds the fetch offset. It may end inside a batch, which clients ignore, but the
+// first batch is whole (KIP-74). It ends before damage. A read that begins at damage throws an error that says where it
+// is.
 
 package import Basics
 package import Bytes
@@ -63,25 +64,31 @@ extension PartitionLog {
     /// For a sequential reader twice this is read ahead.
     private static let aheadSize = 4 << 20
     /// A read fails after its segments were renamed this often in a row.
-    private static let searchAttemptsMax = 10
+    private static let maxSearchAttempts = 10
 
-    /// Reads about `countMax` bytes of batches, from the one that holds `offset` on, none that begins at `limit` or later. With
-    /// `wholeFirst` the first batch is whole even if it is larger. Without `asksBucket` nothing is read or ordered from there.
-    /// `scratch` is memory for a batch header that no other thread uses.
+    /// Reads about `maxCount` bytes of batches, from the one that holds `offset` on, none that begins at `limit` or
+    /// later. With `wholeFirst` the first batch is whole even if it is larger. Without `asksBucket` nothing is read or
+    /// ordered from there. `scratch` is memory for a batch header that no other thread uses.
     package func read(
-        from offset: Offset, limit: Offset, countMax: Int, wholeFirst: Bool, _ wait: DiskAccess = .mayBlock,
+        from offset: Offset, limit: Offset, maxCount: Int, wholeFirst: Bool, wait: DiskAccess = .mayBlock,
         asksBucket: Bool = true,
         scratch: Memory? = nil
     ) throws(LogReadError) -> LogRead {
         try readSegments(wait) { view throws(LogReadError) in
-            guard view.isInBucket(offset) else { return try read(view, from: offset, limit, countMax, wholeFirst, wait, scratch) }
+            guard view.isInBucket(offset) else {
+                return try read(
+                    view, from: offset, limit: limit, maxCount: maxCount, wholeFirst: wholeFirst, wait: wait,
+                    scratch: scratch)
+            }
             guard asksBucket else { throw .storage(.inBucket) }
-            return try readPiece(holding: offset, of: view) { piece throws(LogReadError) in
+            return try readChunk(holding: offset, of: view) { chunk throws(LogReadError) in
                 var found = try read(
-                    piece, from: offset, limit, countMax, wholeFirst, wait == .mayBlock ? wait : .memoryOnly, scratch)
-                (found.endOffset, found.isFromBucket) = (view.end, true)
+                    chunk, from: offset, limit: limit, maxCount: maxCount, wholeFirst: wholeFirst,
+                    wait: wait == .mayBlock ? wait : .memoryOnly, scratch: scratch)
+                found.endOffset = view.end
+                found.isFromBucket = true
                 // The log has more behind the piece, so that nobody should wait for it to grow.
-                let isAtEnd = found.region.map { $0.position + $0.count == piece.activeSize } ?? false
+                let isAtEnd = found.region.map { $0.position + $0.count == chunk.activeSize } ?? false
                 if isAtEnd { found.availableCount = max(found.count, 8 << 20) }
                 return (found, isAtEnd)
             }
@@ -90,7 +97,7 @@ extension PartitionLog {
 
     /// `withSegments` for a body with the errors of a read.
     func readSegments<Result>(
-        _ wait: DiskAccess, _ body: (Published) throws(LogReadError) -> Result
+        _ wait: DiskAccess, body: (Published) throws(LogReadError) -> Result
     ) throws(LogReadError) -> Result {
         let found: Swift.Result<Result, LogReadError>
         do throws(StorageError) {
@@ -109,12 +116,12 @@ extension PartitionLog {
         return try found.get()
     }
 
-    /// Runs `body` with the published segments. If one of them was renamed meanwhile and is not open, runs it again with the segments
-    /// that have replaced it. Throws `.closed` if the log is retired.
+    /// Runs `body` with the published segments. If one of them was renamed meanwhile and is not open, runs it again
+    /// with the segments that have replaced it. Throws `.closed` if the log is retired.
     func withSegments<Result>(
-        mayWait: Bool = true, _ body: (Published) throws(StorageError) -> Result
+        mayWait: Bool = true, body: (Published) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        for _ in 0..<PartitionLog.searchAttemptsMax {
+        for _ in 0..<PartitionLog.maxSearchAttempts {
             do throws(StorageError) {
                 return try body(view)
             } catch .closed where !isRetired {
@@ -127,24 +134,27 @@ extension PartitionLog {
     }
 
     private func read(
-        _ view: Published, from offset: Offset, _ limit: Offset, _ countMax: Int, _ wholeFirst: Bool, _ wait: DiskAccess,
-        _ scratch: Memory?
+        _ view: Published, from offset: Offset, limit: Offset, maxCount: Int, wholeFirst: Bool, wait: DiskAccess,
+        scratch: Memory?
     ) throws(LogReadError) -> LogRead {
         var answer = LogRead(region: nil, startOffset: view.startOffset, endOffset: view.end, offset: offset)
         let limit = min(limit, view.end)
-        try withBatch(at: offset, below: limit, in: view, wait, expecting: countMax, scratch: scratch) {
+        try withBatch(at: offset, below: limit, in: view, wait: wait, expecting: maxCount, scratch: scratch) {
             first, reading, index throws(StorageError) in
-            try fill(&answer, first, &reading, index, view, limit, countMax, wholeFirst)
+            try fill(
+                &answer, first: first, reading: &reading, index: index, view: view, limit: limit, maxCount: maxCount,
+                wholeFirst: wholeFirst)
         }
         return answer
     }
 
-    /// Runs `body` with the batch that holds `offset`, or else the next one, and with the reading and the index of its segment. Does
-    /// nothing if no segment that begins below `limit` has such a batch. Throws `.damaged` if the log is damaged at `offset`.
+    /// Runs `body` with the batch that holds `offset`, or else the next one, and with the reading and the index of its
+    /// segment. Does nothing if no segment that begins below `limit` has such a batch. Throws `.damaged` if the log is
+    /// damaged at `offset`.
     func withBatch(
-        at offset: Offset, below limit: Offset, in view: Published, _ wait: DiskAccess, expecting count: Int = 0,
+        at offset: Offset, below limit: Offset, in view: Published, wait: DiskAccess, expecting count: Int = 0,
         scratch: Memory? = nil,
-        _ body: (
+        body: (
             _ first: (position: Int, header: BatchHeader), _ reading: inout SegmentReading, _ index: Int
         ) throws(StorageError) -> Void
     ) throws(LogReadError) {
@@ -152,9 +162,9 @@ extension PartitionLog {
         guard offset < limit else { return }
         var index = PartitionLog.segmentIndex(holding: offset, in: view)
         while index < view.segments.count, view.segments[index].base < limit {
-            var reading = SegmentReading(self, index, in: view, wait, expecting: count, scratch: scratch)
+            var reading = SegmentReading(self, index: index, in: view, wait: wait, expecting: count, scratch: scratch)
             do throws(StorageError) {
-                if let first = try locate(offset, &reading) { return try body(first, &reading, index) }
+                if let first = try locate(offset, reading: &reading) { return try body(first, &reading, index) }
             } catch {
                 throw .storage(error)
             }
@@ -176,10 +186,10 @@ extension PartitionLog {
         return max(0, low - 1)
     }
 
-    /// Finds the first batch of the segment that ends at `offset` or later. Returns nil if there is none, or if the offset is among
-    /// the damaged ones that `reading` passed last.
+    /// Finds the first batch of the segment that ends at `offset` or later. Returns nil if there is none, or if the
+    /// offset is among the damaged ones that `reading` passed last.
     func locate(
-        _ offset: Offset, _ reading: inout SegmentReading
+        _ offset: Offset, reading: inout SegmentReading
     ) throws(StorageError) -> (position: Int, header: BatchHeader)? {
         var position = try reading.start(for: offset)
         while let found = try reading.next(at: position) {
@@ -193,16 +203,16 @@ extension PartitionLog {
     }
 
     private func fill(
-        _ answer: inout LogRead, _ first: (position: Int, header: BatchHeader), _ reading: inout SegmentReading,
-        _ index: Int, _ view: Published, _ limit: Offset, _ countMax: Int, _ wholeFirst: Bool
+        _ answer: inout LogRead, first: (position: Int, header: BatchHeader), reading: inout SegmentReading,
+        index: Int, view: Published, limit: Offset, maxCount: Int, wholeFirst: Bool
     ) throws(StorageError) {
         var end = view.size(of: index)
         let segmentEnd = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
         if limit < segmentEnd {
             guard first.header.baseOffset < limit else { return }
-            if let next = try locate(limit, &reading) { end = next.position }
+            if let next = try locate(limit, reading: &reading) { end = next.position }
         }
-        var count = min(end - first.position, countMax)
+        var count = min(end - first.position, maxCount)
         if wholeFirst { count = max(count, min(first.header.byteCount, end - first.position)) }
         answer.availableCount = max(0, count)
         // No client can use a part of the first batch, and some stop when they get one.
@@ -210,16 +220,17 @@ extension PartitionLog {
         let undamagedEnd = try reading.undamagedEnd(of: first.position..<first.position + count)
         var range = first.position..<min(first.position + count, undamagedEnd)
         try reading.load(range)
-        if range.upperBound < end { range = range.lowerBound..<(try reading.wholeEnd(of: range, first.header)) }
+        if range.upperBound < end { range = range.lowerBound..<(try reading.wholeEnd(of: range, first: first.header)) }
         let file = try reading.segment.file()
         answer.region = FileRegion(source: file.source, position: range.lowerBound, count: range.count)
         answer.origin = (reading.segment, min(segmentEnd, limit))
-        answer.ahead = ahead(of: range, end, file, reading)
+        answer.ahead = ahead(of: range, end: end, file: file, reading: reading)
     }
 
-    /// The range to read ahead: the next `aheadSize` bytes when a read enters a new block of that size; more if it had to wait.
+    /// The range to read ahead: the next `aheadSize` bytes when a read enters a new block of that size; more if it had
+    /// to wait.
     private func ahead(
-        of range: Range<Int>, _ end: Int, _ file: any File, _ reading: SegmentReading
+        of range: Range<Int>, end: Int, file: any File, reading: SegmentReading
     ) -> ReadAhead? {
         let size = PartitionLog.aheadSize
         let entered = range.upperBound / size

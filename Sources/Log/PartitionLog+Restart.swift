@@ -1,15 +1,16 @@
 // Restart of a log at a later offset: a follower does this when its leader has deleted the records that it needs next.
 //
-// Order: the files are removed, the newest first, so that an interruption leaves a shorter log and never a gap; then the new
-// segment is created, and readers see it. Reads that have begun go on with the old files, which they have open.
+// Order: the files are removed, the newest first, so that an interruption leaves a shorter log and never a gap; then
+// the new segment is created, and readers see it. Reads that have begun go on with the old files, which they have open.
 
 package import Basics
 import Environment
 import Synchronization
 
 extension PartitionLog {
-    /// Deletes all records. The log is empty afterwards, and begins and ends at `offset`. No write may be in progress. Before it
-    /// appends anything, the caller must write the checkpoints of the recovery point, the log start offset and compaction.
+    /// Deletes all records. The log is empty afterwards, and begins and ends at `offset`. No write may be in progress.
+    /// Before it appends anything, the caller must write the checkpoints of the recovery point, the log start offset
+    /// and compaction.
     package func truncateFully(startingAt offset: Offset) throws(StorageError) {
         guard SegmentFiles.bases.contains(offset) else {
             throw .malformed(path: directory, reason: "no log can begin at offset \(offset)")
@@ -27,12 +28,12 @@ extension PartitionLog {
             try truncating { () throws(StorageError) in
                 try removeAllFiles()
                 let (segment, beginning) = try begin()
-                restart(with: segment, beginning)
+                restart(with: segment, beginning: beginning)
             }
         }
     }
 
-    private func restart(with segment: Segment, _ beginning: LogBeginning) {
+    private func restart(with segment: Segment, beginning: LogBeginning) {
         writer.withLock { writer in
             writer.tail = LogTail(at: segment.base)
             writer.producers = beginning.producers
@@ -51,7 +52,8 @@ extension PartitionLog {
             readers.epochs = beginning.epochs
             readers.published = Published(
                 segments: [segment], end: segment.base, activeSize: 0, startOffset: beginning.startOffset,
-                truncationCount: readers.published.truncationCount + 1, reachesBucket: beginning.startOffset < segment.base)
+                truncationCount: readers.published.truncationCount + 1,
+                reachesBucket: beginning.startOffset < segment.base)
         }
         raiseRecoveryPoint(to: segment.base)
     }

@@ -1,13 +1,15 @@
-// Removal of the oldest segments of a log. Order, so that a crash at any point neither loses retained records nor restores deleted
-// ones: the log start offset rises; the caller writes its checkpoint; the files are renamed to `.deleted` and the partition directory
-// synced; readers see the shorter list; the caller removes the renamed files after `file.delete.delay.ms`.
+// Removal of the oldest segments of a log. Order, so that a crash at any point neither loses retained records nor
+// restores deleted ones: the log start offset rises; the caller writes its checkpoint; the files are renamed to
+// `.deleted` and the partition directory synced; readers see the shorter list; the caller removes the renamed files
+// after `file.delete.delay.ms`.
 
 package import Basics
 import Environment
 import Synchronization
 
 extension PartitionLog {
-    /// Runs `body` while no other thread renames, removes or syncs files of the log. Throws `.closed` after `endMaintenance`.
+    /// Runs `body` while no other thread renames, removes or syncs files of the log. Throws `.closed` after
+    /// `endMaintenance`.
     func withMaintenanceLock<Result>(_ body: () throws(StorageError) -> Result) throws(StorageError) -> Result {
         try maintenanceLock.withLock { _ throws(StorageError) in
             guard case .allowed = durability.withLock({ $0.maintenance }) else { throw .closed }
@@ -15,15 +17,16 @@ extension PartitionLog {
         }
     }
 
-    /// Waits until running maintenance has finished, and allows none afterwards: the partition directory may be renamed or closed.
+    /// Waits until running maintenance has finished, and allows none afterwards: the partition directory may be renamed
+    /// or closed.
     package func endMaintenance() {
         maintenanceLock.withLock { _ in
             durability.withLock { if case .allowed = $0.maintenance { $0.maintenance = .ended } }
         }
     }
 
-    /// Ends maintenance and syncs, because the partition directory is deleted or belongs to another log now. Every later operation on
-    /// a path of this log fails with `.closed`.
+    /// Ends maintenance and syncs, because the partition directory is deleted or belongs to another log now. Every
+    /// later operation on a path of this log fails with `.closed`.
     package func retire() {
         maintenanceLock.withLock { _ in
             durability.withLock { $0.maintenance = .retired }
@@ -53,14 +56,14 @@ extension PartitionLog {
             configuration, now: now, highWatermark: highWatermark, startOffset: view.startOffset, size: size)
         var found: Expiry?
         for index in view.segments.indices {
-            var facts = try facts(of: index, in: view)
+            var metadata = try metadata(of: index, in: view)
             if view.isInBucket(view.startOffset) {
                 // The objects before it go with it. Old timestamps alone say nothing of them.
-                facts.largestTimestamp = max(facts.largestTimestamp, try view.segments[index].lastChange())
+                metadata.largestTimestamp = max(metadata.largestTimestamp, try view.segments[index].lastChange())
             }
-            guard retention.releases(facts) else { break }
+            guard retention.releases(metadata) else { break }
             found = Expiry(
-                startOffset: max(facts.end, view.startOffset), includesActive: facts.isActive,
+                startOffset: max(metadata.end, view.startOffset), includesActive: metadata.isActive,
                 truncationCount: view.truncationCount)
         }
         return found
@@ -73,7 +76,7 @@ extension PartitionLog {
     }
 
     /// The properties of the segment at `index` by which retention and compaction decide.
-    func facts(of index: Int, in view: Published) throws(StorageError) -> SegmentFacts {
+    func metadata(of index: Int, in view: Published) throws(StorageError) -> SegmentInfo {
         let segment = view.segments[index]
         let isActive = index == view.segments.count - 1
         let timestamp: Timestamp
@@ -84,14 +87,15 @@ extension PartitionLog {
         } else {
             timestamp = try segment.lastChange()
         }
-        return SegmentFacts(
+        return SegmentInfo(
             base: segment.base, end: isActive ? view.end : view.segments[index + 1].base,
             size: view.size(of: index), largestTimestamp: timestamp, isActive: isActive)
     }
 
     // MARK: Removal
 
-    /// Ends the active segment and begins an empty one at the end of the log. Only for the thread that has the append lane.
+    /// Ends the active segment and begins an empty one at the end of the log. Only for the thread that has the append
+    /// lane.
     package func rollActive() throws(StorageError) {
         let ended = writer.withLock { $0.tail }
         guard ended.segmentSize > 0 else { return }
@@ -99,8 +103,8 @@ extension PartitionLog {
         try fileSystem.storage.syncDirectory(directory)
     }
 
-    /// Raises the log start offset to that of `expiry`; all records below must be synced. Returns false, and changes nothing, if the
-    /// log was truncated since: other records may have the offsets.
+    /// Raises the log start offset to that of `expiry`; all records below must be synced. Returns false, and changes
+    /// nothing, if the log was truncated since: other records may have the offsets.
     package func advanceStart(for expiry: Expiry) throws(StorageError) -> Bool {
         try withMaintenanceLock {
             guard expiry.truncationCount == view.truncationCount else { return false }
@@ -109,8 +113,9 @@ extension PartitionLog {
         }
     }
 
-    /// Takes the segments that lie wholly below the log start offset out of the log, and renames their files. They must be synced, and
-    /// the checkpoint of the log start offset written. Returns the paths of the renamed files, which readers may still have open.
+    /// Takes the segments that lie wholly below the log start offset out of the log, and renames their files. They must
+    /// be synced, and the checkpoint of the log start offset written. Returns the paths of the renamed files, which
+    /// readers may still have open.
     package func removeBelowStart() throws(StorageError) -> [String] {
         try withMaintenanceLock { () throws(StorageError) in
             let view = view
@@ -138,10 +143,10 @@ extension PartitionLog {
         return paths
     }
 
-    /// Renames the files of `segments`, and the producer snapshots for whose offsets `isObsolete` returns true, and syncs the partition
-    /// directory. The caller has called `closeFiles` of each segment.
+    /// Renames the files of `segments`, and the producer snapshots for whose offsets `isObsolete` returns true, and
+    /// syncs the partition directory. The caller has called `closeFiles` of each segment.
     func markDeleted(
-        _ segments: ArraySlice<Segment>, _ isObsolete: (Offset) -> Bool
+        _ segments: ArraySlice<Segment>, isObsolete: (Offset) -> Bool
     ) throws(StorageError) -> [String] {
         let bases = Set(segments.map(\.base))
         var paths: [String] = []

@@ -1,7 +1,8 @@
 // The state of a log in three parts: what the next append needs, what readers see, and what is on the disk.
 //
-// Each part is a value with a lock of its own. A thread holds such a lock only to copy or change the value, never during I/O, and
-// never two of the three at the same time. So none of them can deadlock, and an event loop may take any of them.
+// Each part is a value with a lock of its own. A thread holds such a lock only to copy or change the value, never
+// during I/O, and never two of the three at the same time. So none of them can deadlock, and an event loop may take any
+// of them.
 
 package import Basics
 import Environment
@@ -9,8 +10,8 @@ import Records
 import Synchronization
 
 extension PartitionLog {
-    /// What the next append needs. The thread that has the append lane takes the lock to plan, write and publish; any thread
-    /// takes it to read the state of producers.
+    /// What the next append needs. The thread that has the append lane takes the lock to plan, write and publish; any
+    /// thread takes it to read the state of producers.
     struct WriterState: Sendable {
         /// The end of the log, as far as it is written.
         var tail: LogTail
@@ -34,8 +35,8 @@ extension PartitionLog {
         var isComplete: Bool { if case .complete = self { true } else { false } }
     }
 
-    /// What readers see. Each read takes the lock once, for a copy of `published`; the append lane, truncation and maintenance
-    /// take it to replace what they have changed.
+    /// What readers see. Each read takes the lock once, for a copy of `published`; the append lane, truncation and
+    /// maintenance take it to replace what they have changed.
     struct ReaderState: Sendable {
         var published: Published
         /// The leader epochs of the published batches, and the one that begins at the log end offset.
@@ -69,7 +70,8 @@ extension PartitionLog {
         package var activeSize: Int {
             didSet { lastAppend = nil }
         }
-        /// The first batch of the last append, if the last segment has it. Readers that keep up begin there, without a search.
+        /// The first batch of the last append, if the last segment has it. Readers that keep up begin there, without a
+        /// search.
         var lastAppend: (offset: Offset, position: Int)?
         /// `startOffset <= end`. Only truncation and a restart of the log lower it.
         package var startOffset: Offset
@@ -84,7 +86,9 @@ extension PartitionLog {
         package var localStartOffset: Offset { reachesBucket ? max(startOffset, segments[0].base) : startOffset }
 
         /// Whether only the bucket has the record at `offset`.
-        package func isInBucket(_ offset: Offset) -> Bool { reachesBucket && offset >= startOffset && offset < segments[0].base }
+        package func isInBucket(_ offset: Offset) -> Bool {
+            reachesBucket && offset >= startOffset && offset < segments[0].base
+        }
 
         /// Published bytes of the segment at `index`.
         package func size(of index: Int) -> Int {
@@ -101,7 +105,8 @@ extension PartitionLog {
         var unsyncedSince: Instant?
         /// When the oldest record was appended that the running sync covers, or that a failed one was to cover.
         var syncingSince: Instant?
-        /// The base offset of the active segment at the last sync of the partition directory; nil if files changed since.
+        /// The base offset of the active segment at the last sync of the partition directory; nil if files changed
+        /// since.
         var directorySyncedAt: Offset?
         /// The content of `leader-epoch-checkpoint`; nil if it is not known.
         var writtenEpochs: LeaderEpochs?
@@ -112,7 +117,11 @@ extension PartitionLog {
 
         /// `isFirst` says that everything before was synced, or truncated.
         mutating func recordAppend(_ byteCount: Int, at now: Instant, isFirst: Bool) {
-            if isFirst { (syncedBytes, unsyncedSince, syncingSince) = (appendedBytes, nil, nil) }
+            if isFirst {
+                syncedBytes = appendedBytes
+                unsyncedSince = nil
+                syncingSince = nil
+            }
             appendedBytes += byteCount
             if unsyncedSince == nil { unsyncedSince = now }
         }

@@ -1,7 +1,8 @@
 // Producers and transactions of a log, as its readers and `DescribeProducers` see them (KIP-98).
 //
-// The state of the producers is ahead of the published log end offset while an append is written. Readers are not affected: new
-// transactions begin above that offset, and an ended one counts as unstable until its marker is committed.
+// The state of the producers is ahead of the published log end offset while an append is written. Readers are not
+// affected: new transactions begin above that offset, and an ended one counts as unstable until its marker is
+// committed.
 
 package import Basics
 import Environment
@@ -11,8 +12,8 @@ import Synchronization
 extension PartitionLog {
     package var producers: ProducerStates { writer.withLock { $0.producers } }
 
-    /// The first offset of the first transaction that is not known to have ended; nil if there is none. Readers of committed records
-    /// stop before it.
+    /// The first offset of the first transaction that is not known to have ended; nil if there is none. Readers of
+    /// committed records stop before it.
     package var firstUnstableOffset: Offset? {
         let offset = firstUnstable.load(ordering: .acquiring)
         return offset == .max ? nil : Offset(offset)
@@ -42,20 +43,22 @@ extension PartitionLog {
         }
     }
 
-    /// Returns what a batch of a transaction needs before it is appended. `isNewProtocol`: the leader adds the partition to the
-    /// transaction. `sequence` is nil for a batch of a coordinator.
+    /// Returns what a batch of a transaction needs before it is appended. `isNewProtocol`: the leader adds the
+    /// partition to the transaction. `sequence` is nil for a batch of a coordinator.
     package func admitTransaction(
         of producerId: Int64, epoch: Int16, sequence: Int32?, isNewProtocol: Bool
     ) -> TransactionAdmission {
         writer.withLock { writer in
             if let known = writer.producers.producers[producerId] {
                 if known.epoch > epoch { return .fenced }
-                // A batch of a former transaction that comes again begins none. It must not count as the first of the next one.
+                // A batch of a former transaction that comes again begins none. It must not count as the first of the
+                // next one.
                 if known.epoch == epoch, let sequence, known.hasPassed(sequence) { return .known }
             }
             guard !writer.producers.hasOpenTransaction(of: producerId, epoch: epoch) else { return .known }
             return .needsCoordinator(
-                permit: writer.permits.ask(producerId, epoch: epoch, sequence: sequence ?? 0, isNewProtocol: isNewProtocol))
+                permit: writer.permits.ask(
+                    producerId, epoch: epoch, sequence: sequence ?? 0, isNewProtocol: isNewProtocol))
         }
     }
 
@@ -78,8 +81,8 @@ extension PartitionLog {
         return try abortedTransactions(in: read.offset..<read.deliveredEnd(mayWait: mayWait), mayWait: mayWait)
     }
 
-    /// The aborted transactions that may have records in `offsets`. An entry is in the segment of its abort marker. So the search goes
-    /// on after the range, until an entry says that no earlier transaction was open.
+    /// The aborted transactions that may have records in `offsets`. An entry is in the segment of its abort marker. So
+    /// the search goes on after the range, until an entry says that no earlier transaction was open.
     package func abortedTransactions(
         in offsets: Range<Offset>, mayWait: Bool = true
     ) throws(StorageError) -> [AbortedTransaction] {
@@ -87,7 +90,7 @@ extension PartitionLog {
             guard view.isInBucket(offsets.lowerBound) else {
                 return try PartitionLog.abortedTransactions(in: offsets, of: view, mayWait: mayWait)
             }
-            let (found, next) = try abortedInBucket(offsets, view)
+            let (found, next) = try abortedInBucket(offsets, view: view)
             guard next < offsets.upperBound else { return found }
             let local = try PartitionLog.abortedTransactions(in: next..<offsets.upperBound, of: view, mayWait: mayWait)
             return found + local.filter { !found.contains($0) }
@@ -117,7 +120,8 @@ extension PartitionLog.WriterState {
         let header = batch.header
         guard verdict == .append || verdict == .outOfOrder, header.isTransactional, !header.isControl,
             !producers.hasOpenTransaction(of: header.producerId, epoch: header.producerEpoch),
-            let rejection = permits.rejection(of: header, origin, isUnknown: producers.producers[header.producerId] == nil)
+            let rejection = permits.rejection(
+                of: header, origin: origin, isUnknown: producers.producers[header.producerId] == nil)
         else { return verdict }
         return rejection
     }

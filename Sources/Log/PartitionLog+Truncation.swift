@@ -1,8 +1,8 @@
 // Truncation of a log: a follower removes the records at the end that its leader does not have (KIP-101).
 //
-// Order: the recovery point falls, and readers see the shorter log; files are removed and truncated; then the log is loaded as after
-// a crash at this end, which restores indexes, epochs, producers and aborted transactions as they were there. A response that is
-// sending a removed range finds the file too short.
+// Order: the recovery point falls, and readers see the shorter log; files are removed and truncated; then the log is
+// loaded as after a crash at this end, which restores indexes, epochs, producers and aborted transactions as they were
+// there. A response that is sending a removed range finds the file too short.
 
 package import Basics
 import Bytes
@@ -11,9 +11,10 @@ import Records
 import Synchronization
 
 extension PartitionLog {
-    /// Removes all batches that have `offset` or a later one, and returns the new log end offset. It is lower than `offset` if that
-    /// lay inside a batch. No write may be in progress. Before it appends anything, the caller must write the checkpoints of the
-    /// recovery point and compaction: other records get the offsets. If it fails and `needsTruncationRetry`, it must be repeated.
+    /// Removes all batches that have `offset` or a later one, and returns the new log end offset. It is lower than
+    /// `offset` if that lay inside a batch. No write may be in progress. Before it appends anything, the caller must
+    /// write the checkpoints of the recovery point and compaction: other records get the offsets. If it fails and
+    /// `needsTruncationRetry`, it must be repeated.
     package func truncate(to offset: Offset) throws(StorageError) -> Offset {
         guard offset < endOffset || needsTruncationRetry else { return endOffset }
         try withMaintenanceLock { () throws(StorageError) in
@@ -23,7 +24,7 @@ extension PartitionLog {
             for segment in view.segments[point.segment...] { segment.closeFiles() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
-                try removeFiles(behind: point, active)
+                try removeFiles(behind: point, file: active)
                 adopt(try reopened(from: min(startOffset, point.end)))
             }
         }
@@ -41,10 +42,11 @@ extension PartitionLog {
     private func truncationPoint(at offset: Offset) throws(StorageError) -> TruncationPoint {
         let view = view
         let index = PartitionLog.segmentIndex(holding: offset, in: view)
-        var reading = SegmentReading(self, index, in: view, .mayBlock)
-        guard let found = try locate(offset, &reading) else {
+        var reading = SegmentReading(self, index: index, in: view, wait: .mayBlock)
+        guard let found = try locate(offset, reading: &reading) else {
             if let lost = reading.passed, lost.offsets.contains(offset) {
-                return TruncationPoint(segment: index, size: lost.bytes.lowerBound, end: min(offset, lost.offsets.lowerBound))
+                return TruncationPoint(
+                    segment: index, size: lost.bytes.lowerBound, end: min(offset, lost.offsets.lowerBound))
             }
             return TruncationPoint(segment: index, size: view.size(of: index), end: offset)
         }
@@ -68,9 +70,9 @@ extension PartitionLog {
         }
     }
 
-    /// Removes the segments after `point`, the indexes of the segment that is truncated, and producer snapshots above the end.
-    /// Truncates the segment last: an interruption leaves a longer log, never a gap.
-    private func removeFiles(behind point: TruncationPoint, _ file: any File) throws(StorageError) {
+    /// Removes the segments after `point`, the indexes of the segment that is truncated, and producer snapshots above
+    /// the end. Truncates the segment last: an interruption leaves a longer log, never a gap.
+    private func removeFiles(behind point: TruncationPoint, file: any File) throws(StorageError) {
         let active = view.active
         for entry in try fileSystem.storage.entries(directory).reversed() {
             guard let file = SegmentFiles.parse(entry.name) else { continue }
@@ -87,8 +89,8 @@ extension PartitionLog {
         try file.storage.sync()
     }
 
-    /// Loads the log from its files. All writes since the last sync are there: no power failure came in between, and gaps are those of
-    /// the leader's log.
+    /// Loads the log from its files. All writes since the last sync are there: no power failure came in between, and
+    /// gaps are those of the leader's log.
     private func reopened(from start: Offset) throws(StorageError) -> PartitionLog {
         var loader = LogLoader(
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,

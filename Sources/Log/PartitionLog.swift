@@ -15,16 +15,17 @@ package final class PartitionLog: Sendable {
     let readers: Mutex<ReaderState>
     let durability: Mutex<DurabilityState>
 
-    /// Held by the thread that syncs, renames or removes files of the log, for as long as its I/O takes; so only threads of the pool
-    /// take it. It guards the names of the files, no value. Each of the three locks above may be taken inside it, never the reverse.
+    /// Held by the thread that syncs, renames or removes files of the log, for as long as its I/O takes; so only
+    /// threads of the pool take it. It guards the names of the files, no value. Each of the three locks above may be
+    /// taken inside it, never the reverse.
     let maintenanceLock = Mutex(())
 
     /// The recovery point, for reads without a lock. Changed only while `maintenanceLock` is held.
     let durableEnd: Atomic<Int64>
-    /// The first offset of the first transaction that is not known to have ended, for reads without a lock; `Int64.max` if there is
-    /// none. Changed only while `writer` is held.
+    /// The first offset of the first transaction that is not known to have ended, for reads without a lock; `Int64.max`
+    /// if there is none. Changed only while `writer` is held.
     let firstUnstable = Atomic<Int64>(.max)
-    /// `isUnseen`.
+    /// `needsBucketCheck`.
     let lacksBucket = Atomic(false)
 
     /// A log whose segments were loaded and whose tail is known.
@@ -69,11 +70,13 @@ package final class PartitionLog: Sendable {
         return view.segments.dropLast().reduce(view.activeSize) { $0 + $1.sealedSize }
     }
 
-    /// Greatest timestamp of the active segment, and the last offset of its batch. Nil if no record has a timestamp, and if `segment`
-    /// is not the active one any more.
+    /// Greatest timestamp of the active segment, and the last offset of its batch. Nil if no record has a timestamp,
+    /// and if `segment` is not the active one any more.
     func activeMaximum(of segment: Segment) -> TimestampedOffset? {
         let tail = writer.withLock { $0.tail }
-        guard tail.segmentBase == segment.base, tail.segmentSize > 0, tail.maxTimestamp.milliseconds >= 0 else { return nil }
+        guard tail.segmentBase == segment.base, tail.segmentSize > 0, tail.maxTimestamp.milliseconds >= 0 else {
+            return nil
+        }
         return TimestampedOffset(timestamp: tail.maxTimestamp, offset: tail.maxTimestampOffset)
     }
 

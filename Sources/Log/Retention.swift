@@ -1,17 +1,18 @@
 // The decisions of retention: which segments are deleted. Plain values, without clock and files.
 //
-// The rules are those of Kafka. Retention deletes the oldest segments, one after the other, as long as one of these holds:
+// The rules are those of Kafka. Retention deletes the oldest segments, one after the other, as long as one of these
+// holds:
 //   - the segment lies wholly below the log start offset (whatever `cleanup.policy` says);
 //   - `retention.ms`: its greatest timestamp is older than that; where no record has a timestamp, the last change of
 //     its file counts;
 //   - `retention.bytes`: the log without it is still no smaller than that.
-// A segment with records at or above the high watermark stays. The active segment is rolled before it is deleted, and an empty one
-// stays. A segment with a timestamp in the future is too old `retention.ms` after that time.
+// A segment with records at or above the high watermark stays. The active segment is rolled before it is deleted, and
+// an empty one stays. A segment with a timestamp in the future is too old `retention.ms` after that time.
 
 package import Basics
 
 /// The properties of a segment by which retention decides.
-package struct SegmentFacts: Hashable, Sendable {
+package struct SegmentInfo: Hashable, Sendable {
     package var base: Offset
     /// The base of the next segment, or the end of the log.
     package var end: Offset
@@ -54,24 +55,24 @@ package struct Retention: Sendable {
     }
 
     /// Returns whether `segment` is deleted. Call it in the order of the segments, until it returns false.
-    package mutating func releases(_ segment: SegmentFacts) -> Bool {
+    package mutating func releases(_ segment: SegmentInfo) -> Bool {
         guard segment.end <= highWatermark else { return false }
         guard !(segment.isActive && segment.size == 0) else { return false }
-        guard isBelowStart(segment) || isTooOld(segment) || isTooMuch(segment) else { return false }
+        guard isBelowStart(segment) || isTooOld(segment) || exceedsSize(segment) else { return false }
         remainingSize -= segment.size
         return true
     }
 
-    private func isBelowStart(_ segment: SegmentFacts) -> Bool { !segment.isActive && segment.end <= startOffset }
+    private func isBelowStart(_ segment: SegmentInfo) -> Bool { !segment.isActive && segment.end <= startOffset }
 
-    private func isTooOld(_ segment: SegmentFacts) -> Bool {
+    private func isTooOld(_ segment: SegmentInfo) -> Bool {
         guard let age else { return false }
         // Clients choose the timestamps: the difference of two may exceed 64 bits.
         let (elapsed, overflow) = now.milliseconds.subtractingReportingOverflow(segment.largestTimestamp.milliseconds)
         return overflow ? segment.largestTimestamp < now : elapsed > age
     }
 
-    private func isTooMuch(_ segment: SegmentFacts) -> Bool {
+    private func exceedsSize(_ segment: SegmentInfo) -> Bool {
         guard let bytes else { return false }
         return remainingSize - segment.size >= bytes
     }
@@ -79,16 +80,17 @@ package struct Retention: Sendable {
 
 /// The time by which retention and compaction delete records. A jump of the wall clock deletes none too early.
 ///
-/// The monotonic clock measures the time between two calls. If the wall clock has advanced by more than that and `tolerance`, it
-/// counts only after it has stayed ahead for `probation`; until then the time is the last accepted one plus the measured time. A wall
-/// clock that was set back counts at once: it only delays deletion. At a start a jump looks like time in which the node was stopped: the
-/// wall clock counts at once unless it says that the node was stopped for longer than `absence`.
+/// The monotonic clock measures the time between two calls. If the wall clock has advanced by more than that and
+/// `tolerance`, it counts only after it has stayed ahead for `probation`; until then the time is the last accepted one
+/// plus the measured time. A wall clock that was set back counts at once: it only delays deletion. At a start a jump
+/// looks like time in which the node was stopped: the wall clock counts at once unless it says that the node was
+/// stopped for longer than `absence`.
 package struct RetentionClock: Sendable {
     package static let tolerance: Duration = .seconds(60)
     package static let probation: Duration = .seconds(3600)
     package static let absence: Duration = .seconds(24 * 3600)
 
-    private var believed: (time: Timestamp, at: Instant)?
+    private var trusted: (time: Timestamp, at: Instant)?
     /// How far ahead the wall clock may be at the next call.
     private var allowance = RetentionClock.tolerance
     /// Since when the wall clock has been ahead.
@@ -98,25 +100,25 @@ package struct RetentionClock: Sendable {
 
     /// The clock of a node that starts at `monotonic` and was last known to run at `lastAlive`.
     package init(lastAlive: Timestamp, monotonic: Instant) {
-        believed = (lastAlive, monotonic)
+        trusted = (lastAlive, monotonic)
         allowance = RetentionClock.absence
     }
 
     /// The wall clock is ahead, and does not count yet.
-    package var isDoubted: Bool { aheadSince != nil }
+    package var isJumpSuspected: Bool { aheadSince != nil }
 
     /// Returns the time to decide by. `monotonic` must not fall between two calls.
     package mutating func read(wall: Timestamp, monotonic: Instant) -> Timestamp {
-        let time = judge(wall, monotonic)
+        let time = judge(wall, monotonic: monotonic)
         // Each reading would lose a part of a millisecond.
-        if !isDoubted { believed = (time, monotonic) }
+        if !isJumpSuspected { trusted = (time, monotonic) }
         allowance = RetentionClock.tolerance
         return time
     }
 
-    private mutating func judge(_ wall: Timestamp, _ monotonic: Instant) -> Timestamp {
-        guard let believed else { return wall }
-        let expected = believed.time.milliseconds + (monotonic - believed.at).wholeMilliseconds
+    private mutating func judge(_ wall: Timestamp, monotonic: Instant) -> Timestamp {
+        guard let trusted else { return wall }
+        let expected = trusted.time.milliseconds + (monotonic - trusted.at).wholeMilliseconds
         guard wall.milliseconds - expected > allowance.wholeMilliseconds else {
             aheadSince = nil
             return wall

@@ -27,7 +27,8 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension StorageError {
-    /// The error of a failed operation of the file system. It is `.closed` if the path does not belong to the log any more.
+    /// The error of a failed operation of the file system. It is `.closed` if the path does not belong to the log any
+    /// more.
     package init(_ error: FileError) { self = error.kind == .closed ? .closed : .file(error) }
 
     /// Whether the same operation may succeed later.

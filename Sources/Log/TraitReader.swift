@@ -6,8 +6,8 @@ package import Records
 
 /// Any thread may call.
 package struct TraitReader: Sendable {
-    package static let countMax = 2000
-    private static let bytesMax = 4 << 20
+    package static let maxCount = 2000
+    private static let maxBytes = 4 << 20
 
     package enum Failure: Error {
         case log(LogReadError)
@@ -16,13 +16,17 @@ package struct TraitReader: Sendable {
 
     let log: PartitionLog
     let range: Range<Offset>
-    let countMax: Int
+    let maxCount: Int
     let isCommittedOnly: Bool
     /// The age in milliseconds at which all records expire; nil for none.
     let ttl: Int64?
 
-    package init(log: PartitionLog, range: Range<Offset>, countMax: Int, isCommittedOnly: Bool, ttl: Int64? = nil) {
-        (self.log, self.range, self.countMax, self.isCommittedOnly, self.ttl) = (log, range, countMax, isCommittedOnly, ttl)
+    package init(log: PartitionLog, range: Range<Offset>, maxCount: Int, isCommittedOnly: Bool, ttl: Int64? = nil) {
+        self.log = log
+        self.range = range
+        self.maxCount = maxCount
+        self.isCommittedOnly = isCommittedOnly
+        self.ttl = ttl
     }
 
     package struct Found: Sendable {
@@ -45,7 +49,8 @@ package struct TraitReader: Sendable {
         var aborted: [AbortedTransaction] = []
         do throws(LogReadError) {
             batches = try log.batches(
-                from: range.lowerBound, limit: range.upperBound, recordsMax: countMax, bytesMax: TraitReader.bytesMax, .mayBlock)
+                from: range.lowerBound, limit: range.upperBound, maxRecords: maxCount, maxBytes: TraitReader.maxBytes,
+                wait: .mayBlock)
             if isCommittedOnly, let last = batches.last {
                 do throws(StorageError) {
                     aborted = try log.abortedTransactions(in: range.lowerBound..<last.header.nextOffset)
@@ -59,7 +64,7 @@ package struct TraitReader: Sendable {
         var found = Found(records: [], last: range.lowerBound.rawValue - 1)
         for batch in batches {
             do throws(Failure) {
-                if !batch.isVoid(by: aborted) { found.records += try traits(of: batch) }
+                if !batch.isSkipped(by: aborted) { found.records += try traits(of: batch) }
             } catch {
                 // The records before the batch can be delivered. The next read begins with the batch, and fails.
                 if batch.region.position == batches[0].region.position { throw error }
@@ -93,12 +98,14 @@ package struct TraitReader: Sendable {
 }
 
 extension LoggedBatch {
-    /// Whether readers get nothing of the batch: it is a marker, was emptied by compaction, or belongs to an aborted transaction.
-    package func isVoid(by aborted: [AbortedTransaction]) -> Bool {
+    /// Whether readers get nothing of the batch: it is a marker, was emptied by compaction, or belongs to an aborted
+    /// transaction.
+    package func isSkipped(by aborted: [AbortedTransaction]) -> Bool {
         if header.isControl || header.recordCount == 0 { return true }
         return header.isTransactional
             && aborted.contains {
-                $0.producerId == header.producerId && $0.firstOffset <= header.baseOffset && header.baseOffset <= $0.lastOffset
+                $0.producerId == header.producerId && $0.firstOffset <= header.baseOffset
+                    && header.baseOffset <= $0.lastOffset
             }
     }
 }

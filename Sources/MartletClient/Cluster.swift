@@ -1,7 +1,7 @@
 // The client as a library for Swift programs: `import MartletClient`. It works with Martlet and with Apache Kafka.
 //
-// The client works with callbacks on one event loop, which has a thread of its own. This module offers them as `async` calls,
-// which any task may make. Producing is in `ClusterProducer`, consuming in `ClusterRecords` and `GroupMember`.
+// The client works with callbacks on one event loop, which has a thread of its own. This module offers them as `async`
+// calls, which any task may make. Producing is in `ClusterProducer`, consuming in `ClusterRecords` and `GroupMember`.
 
 import Basics
 import Channel
@@ -13,7 +13,7 @@ import WireProtocol
 
 /// Why an operation failed.
 public struct ClusterError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// A text for people.
+    /// A human-readable message.
     public let description: String
     /// The protocol's error code if a broker returned one: 3 for an unknown topic, 36 for a topic that exists already.
     public let code: Int?
@@ -43,20 +43,23 @@ public final class Cluster: Sendable {
     let client: Confined<ClusterClient>
     private let timeout: Duration
 
-    /// Makes a client of the cluster that `bootstrap` names: a list of `host:port`, separated by commas. The client connects with
-    /// the first request. Throws if the list is invalid, or if the system has no threads or file descriptors left.
+    /// Makes a client of the cluster that `bootstrap` names: a list of `host:port`, separated by commas. The client
+    /// connects with the first request. Throws if the list is invalid, or if the system has no threads or file
+    /// descriptors left.
     ///
     /// - Parameter timeout: limit of each administrative operation and metadata request.
     /// - Parameter security: properties of Kafka's clients or of librdkafka, such as `["security.protocol": "SSL",
-    /// "ssl.ca.location": "ca.pem"]`.
+    ///   "ssl.ca.location": "ca.pem"]`.
     public init(
-        bootstrap: String, clientId: String = "martlet", timeout: Duration = .seconds(10), security: [String: String] = [:]
+        bootstrap: String, clientId: String = "martlet", timeout: Duration = .seconds(10),
+        security: [String: String] = [:]
     ) async throws(ClusterError) {
         do {
             var settings = ClientSettings(bootstrap: try ClientSettings.addresses(bootstrap))
             settings.channel.clientId = clientId
             real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-            client = Confined(try SecurityProperties.secured(real.environment, security), settings)
+            client = Confined(
+                try SecurityProperties.secured(real.environment, properties: security), settings: settings)
         } catch {
             throw ClusterError("\(error)")
         }
@@ -79,7 +82,9 @@ public final class Cluster: Sendable {
 
     /// Makes a producer on this connection.
     func makeProducer(_ settings: ProducerSettings) async -> Confined<Producer> {
-        await loop.value { [client] done in done(Confined(Producer(client.value, settings), to: client.confinement)) }
+        await loop.value { [client] done in
+            done(Confined(Producer(client.value, settings: settings), to: client.confinement))
+        }
     }
 
     // MARK: Topics
@@ -94,8 +99,8 @@ public final class Cluster: Sendable {
         }
     }
 
-    /// Creates a topic. The broker's defaults replace a count that is nil. If the topic exists already, the call throws code 36,
-    /// or changes nothing if `ifNotExists` is true.
+    /// Creates a topic. The broker's defaults replace a count that is nil. If the topic exists already, the call throws
+    /// code 36, or changes nothing if `ifNotExists` is true.
     public func createTopic(
         _ name: String, partitions: Int? = nil, replicationFactor: Int? = nil, configuration: [String: String] = [:],
         ifNotExists: Bool = false

@@ -1,5 +1,5 @@
-// Writing records from Swift programs. One producer serves any number of tasks and topics. It collects the records of all tasks
-// into batches, so that each `send` may wait for its own record at little cost.
+// Writing records from Swift programs. One producer serves any number of tasks and topics. It collects the records of
+// all tasks into batches, so that each `send` may wait for its own record at little cost.
 
 import Basics
 import Bytes
@@ -8,8 +8,8 @@ import Records
 
 /// A record to be written.
 public struct OutgoingRecord: Sendable {
-    /// If nil, the producer chooses the partition: by the key as Kafka's Java client does, or any partition for a record without
-    /// a key.
+    /// If nil, the producer chooses the partition: by the key as Kafka's Java client does, or any partition for a
+    /// record without a key.
     public var partition: Int?
     public var key: [UInt8]?
     /// Nil makes the record a tombstone.
@@ -82,7 +82,7 @@ public struct ProducerOptions: Sendable {
 extension Cluster {
     /// Makes a producer on this connection.
     public func producer(_ options: ProducerOptions = ProducerOptions()) async -> ClusterProducer {
-        ClusterProducer(self, await makeProducer(options.settings))
+        ClusterProducer(self, producer: await makeProducer(options.settings))
     }
 }
 
@@ -91,34 +91,38 @@ public final class ClusterProducer: Sendable {
     private let cluster: Cluster
     private let producer: Confined<Producer>
 
-    init(_ cluster: Cluster, _ producer: Confined<Producer>) {
+    init(_ cluster: Cluster, producer: Confined<Producer>) {
         self.cluster = cluster
         self.producer = producer
     }
 
-    /// Writes a record and returns when it is stored as `acknowledgement` requires. While the producer's memory is full, the call
-    /// waits.
+    /// Writes a record and returns when it is stored as `acknowledgement` requires. While the producer's memory is
+    /// full, the call waits.
     @discardableResult
     public func send(_ record: OutgoingRecord, to topic: String) async throws(ClusterError) -> RecordPosition {
         try await send([record], to: topic)[0]
     }
 
-    /// Writes records in order and returns when all are stored. The positions are in the order of storing; within one partition
-    /// that is the order of the records. Throws the first error; some of the records may be stored nevertheless.
+    /// Writes records in order and returns when all are stored. The positions are in the order of storing; within one
+    /// partition that is the order of the records. Throws the first error; some of the records may be stored
+    /// nevertheless.
     @discardableResult
     public func send(_ records: [OutgoingRecord], to topic: String) async throws(ClusterError) -> [RecordPosition] {
         guard !records.isEmpty else { return [] }
         return try await cluster.loop.result { [producer] done in
-            Self.enqueue(records, to: topic, producer.value, DeliveryCollector(records.count, done))
+            Self.enqueue(
+                records, to: topic, producer: producer.value, collector: DeliveryCollector(records.count, done: done))
         }
     }
 
-    /// Passes the records to the producer as soon as it has room. All records of one call go together.
+    /// Passes the records to the producer once it has capacity. All records of one call are enqueued together.
     private static func enqueue(
-        _ records: [OutgoingRecord], to topic: String, _ producer: Producer, _ collector: DeliveryCollector
+        _ records: [OutgoingRecord], to topic: String, producer: Producer, collector: DeliveryCollector
     ) {
         guard !producer.isFull else {
-            return producer.whenRoom { enqueue(records, to: topic, producer, collector) }
+            return producer.whenCapacityAvailable {
+                enqueue(records, to: topic, producer: producer, collector: collector)
+            }
         }
         producer.send(records.map(\.record), to: topic) { collector.add($0) }
     }
@@ -136,7 +140,7 @@ private final class DeliveryCollector {
     private var error: ClientError?
     private let done: ResultHandler<[RecordPosition]>
 
-    init(_ count: Int, _ done: @escaping ResultHandler<[RecordPosition]>) {
+    init(_ count: Int, done: @escaping ResultHandler<[RecordPosition]>) {
         missing = count
         self.done = done
     }

@@ -1,7 +1,7 @@
 // Reading records from Swift programs, as an asynchronous sequence.
 //
-// The event loop fetches ahead of the task that reads, up to the memory limit of the consumer. A slow task stops only the
-// fetching. The task decompresses the batches. `Subscription` connects the loop and the task.
+// The event loop fetches ahead of the task that reads, up to the memory limit of the consumer. A slow task stops only
+// the fetching. The task decompresses the batches. `Subscription` connects the loop and the task.
 
 import Basics
 import Bytes
@@ -28,7 +28,7 @@ public struct IncomingRecord: Sendable {
 }
 
 extension IncomingRecord {
-    init(_ record: Record, of partition: TopicPartition, _ progress: ReadingProgress?) {
+    init(_ record: Record, of partition: TopicPartition, progress: ReadingProgress?) {
         self.init(
             topic: partition.topic, partition: Int(partition.partition), offset: record.offset.rawValue,
             timestamp: record.timestamp.milliseconds, key: record.key?.array, value: record.value?.array,
@@ -68,7 +68,9 @@ extension Cluster {
             TopicPartition(topic, $0)
         }
         let specs = chosen.with([.end, start.offsetSpec ?? .start])
-        let found: [FoundOffset] = try await request { $0.listOffsets(specs, readsCommitted: committedOnly, completion: $1) }
+        let found: [FoundOffset] = try await request {
+            $0.listOffsets(specs, readsCommitted: committedOnly, completion: $1)
+        }
         if let error = found.lazy.compactMap(\.error).first { throw ClusterError(error) }
         var assignment: [Assignment] = []
         for (index, partition) in chosen.enumerated() where found.count == 2 * chosen.count {
@@ -81,12 +83,12 @@ extension Cluster {
         }
         var settings = ConsumerSettings()
         settings.readsCommitted = committedOnly
-        return ClusterRecords(await Subscription.begin(self, settings, assignment))
+        return ClusterRecords(await Subscription.begin(self, settings: settings, assignment: assignment))
     }
 }
 
-/// The records of a subscription. One task at a time may read them. A new loop continues after the last record of the previous
-/// loop.
+/// The records of a subscription. One task at a time may read them. A new loop continues after the last record of the
+/// previous loop.
 public struct ClusterRecords: AsyncSequence, Sendable {
     public typealias Element = IncomingRecord
     public typealias Failure = ClusterError
@@ -99,18 +101,18 @@ public struct ClusterRecords: AsyncSequence, Sendable {
 
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let subscription: Subscription
-        private let reading: RecordReading
+        private let reading: RecordLoopCursor
         private var stop: Offset?
 
         init(_ subscription: Subscription) {
             self.subscription = subscription
-            reading = RecordReading(
+            reading = RecordLoopCursor(
                 release: { records, _ in subscription.release(records) },
                 putBack: { records in subscription.inbox.put(records, before: { _ in true }) })
         }
 
-        /// Returns the next record, or nil after the last one and when the task was cancelled. Throws when a partition cannot be
-        /// read any more.
+        /// Returns the next record, or nil after the last one and when the task was cancelled. Throws when a partition
+        /// cannot be read any more.
         public mutating func next() async throws(ClusterError) -> IncomingRecord? {
             while !Task.isCancelled {
                 if let record = try reading.next(below: stop) {

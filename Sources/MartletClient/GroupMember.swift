@@ -1,8 +1,9 @@
-// Reading as a member of a group, from Swift programs: an asynchronous sequence of records and of changes of the assignment.
+// Reading as a member of a group, from Swift programs: an asynchronous sequence of records and of changes of the
+// assignment.
 //
-// A record counts as processed when the task requests the next element, so when the loop's body has completed. If `break`, an
-// error or cancellation leaves the loop, its last record does not count, and the next loop begins with it. The member commits at
-// an interval, by `commit()`, or both.
+// A record counts as processed when the task requests the next element, so when the loop's body has completed. If
+// `break`, an error or cancellation leaves the loop, its last record does not count, and the next loop begins with it.
+// The member commits at an interval, by `commit()`, or both.
 
 import Basics
 import Client
@@ -38,8 +39,8 @@ public struct GroupOptions: Sendable {
     public var commitInterval: Duration? = .seconds(5)
     public var sessionTimeout = Duration.seconds(45)
     public var heartbeatInterval = Duration.seconds(3)
-    /// Time that a rebalance waits for this member. The body of a loop may take half of it before the partition goes to another
-    /// member; in classic groups also no more than half of `sessionTimeout`.
+    /// Time that a rebalance waits for this member. The body of a loop may take half of it before the partition goes to
+    /// another member; in classic groups also no more than half of `sessionTimeout`.
     public var rebalanceTimeout = Duration.seconds(300)
     /// Leaves out records of aborted and of open transactions.
     public var committedOnly = false
@@ -88,8 +89,8 @@ public enum GroupEvent: Sendable {
     case record(IncomingRecord)
     /// The member begins to read these partitions.
     case assigned([PartitionName])
-    /// The member has stopped reading these partitions. If `isLost` is true, other members may have read them for some time, and
-    /// this member cannot commit their offsets.
+    /// The member has stopped reading these partitions. If `isLost` is true, other members may have read them for some
+    /// time, and this member cannot commit their offsets.
     case revoked([PartitionName], isLost: Bool)
 }
 
@@ -116,7 +117,7 @@ extension Cluster {
             case .latest: .latest
             case .none: .fail
             }
-        return await GroupMember.begin(self, settings)
+        return await GroupMember.begin(self, settings: settings)
     }
 }
 
@@ -140,20 +141,21 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     private let cluster: Cluster
     private let consumer: Confined<GroupConsumer>
-    /// Changes of the assignment go before records, so that the task learns of a change before it has read all fetched records.
-    private let inbox = WaitingQueue<Item, ClusterError>()
+    /// Changes of the assignment go before records, so that the task learns of a change before it has read all fetched
+    /// records.
+    private let inbox = BlockingQueue<Item, ClusterError>()
     /// The number of changes in the inbox.
     private let changeCount = Atomic<Int>(0)
 
-    private init(_ cluster: Cluster, _ consumer: Confined<GroupConsumer>) {
+    private init(_ cluster: Cluster, consumer: Confined<GroupConsumer>) {
         self.cluster = cluster
         self.consumer = consumer
     }
 
-    static func begin(_ cluster: Cluster, _ settings: GroupConsumerSettings) async -> GroupMember {
+    static func begin(_ cluster: Cluster, settings: GroupConsumerSettings) async -> GroupMember {
         await cluster.loop.value { done in
-            let consumer = GroupConsumer(cluster.client.value, settings)
-            let member = GroupMember(cluster, Confined(consumer, to: cluster.loop))
+            let consumer = GroupConsumer(cluster.client.value, settings: settings)
+            let member = GroupMember(cluster, consumer: Confined(consumer, to: cluster.loop))
             consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
             consumer.start()
             done(member)
@@ -198,7 +200,7 @@ public final class GroupMember: AsyncSequence, Sendable {
         return event
     }
 
-    fileprivate func release(_ records: FetchedRecords, _ isFinished: Bool) {
+    fileprivate func release(_ records: FetchedRecords, isFinished: Bool) {
         let consumer = consumer
         cluster.loop.post { consumer.value.release(records, isFinished: isFinished) }
     }
@@ -206,7 +208,8 @@ public final class GroupMember: AsyncSequence, Sendable {
     /// Puts the records that a loop has not read back into the inbox, for the next loop.
     fileprivate func putBack(_ records: FetchedRecords) {
         inbox.put(.records(records), before: { $0.records != nil })
-        // The loop withdraws records and releases them from the inbox. It misses these if it withdrew them just before `put`.
+        // The loop withdraws records and releases them from the inbox. It misses these if it withdrew them just before
+        // `put`.
         if records.progress?.isWithdrawn ?? false { cluster.loop.post { self.releaseWithdrawn() } }
     }
 
@@ -214,13 +217,13 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     /// Commits the offsets of all processed records. Throws code 25 or 22 when the group has removed this member.
     public func commit() async throws(ClusterError) {
-        // The caller wants to commit partitions that it believes to have: while it has not seen that they are lost, the commit
-        // fails.
+        // Fail the commit while a partition loss is still in the inbox, because the caller believes that it owns those
+        // partitions.
         try await commit { _, inbox in !inbox.contains(where: \.isLoss) }
     }
 
-    /// Marks `record` and all earlier records of its partition as processed, and commits. The body of a loop may commit its own
-    /// record so, and then `break`. Throws code 25 or 22 when the partition no longer belongs to this member.
+    /// Marks `record` and all earlier records of its partition as processed, and commits. The body of a loop may commit
+    /// its own record so, and then `break`. Throws code 25 or 22 when the partition no longer belongs to this member.
     public func commit(through record: IncomingRecord) async throws(ClusterError) {
         record.progress?.finish(upTo: Offset(record.offset) + 1)
         let partition = PartitionName(record.topic, record.partition).name
@@ -228,7 +231,7 @@ public final class GroupMember: AsyncSequence, Sendable {
     }
 
     private func commit(
-        if mayCommit: @escaping @Sendable (GroupConsumer, WaitingQueue<Item, ClusterError>) -> Bool
+        if mayCommit: @escaping @Sendable (GroupConsumer, BlockingQueue<Item, ClusterError>) -> Bool
     ) async throws(ClusterError) {
         try await cluster.loop.result { [consumer, inbox] (done: @escaping ResultHandler<Void>) in
             guard mayCommit(consumer.value, inbox) else { return done(.failure(GroupMember.lostPartitions)) }
@@ -259,7 +262,8 @@ public final class GroupMember: AsyncSequence, Sendable {
         }
     }
 
-    /// Stops fetching from a partition, which stays assigned to this member. Records that were fetched before still arrive.
+    /// Stops fetching from a partition, which stays assigned to this member. Records that were fetched before still
+    /// arrive.
     public func pause(_ partition: PartitionName) { setFetching(partition, isPaused: true) }
 
     /// Continues to fetch from a paused partition.
@@ -271,7 +275,7 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     private func setFetching(_ partition: PartitionName, isPaused: Bool) {
         let consumer = consumer
-        cluster.loop.post { consumer.value.setPaused(partition.name, isPaused) }
+        cluster.loop.post { consumer.value.setPaused(partition.name, isPaused: isPaused) }
     }
 
     /// Continues at another offset of a partition. Records that were fetched before do not arrive any more.
@@ -285,7 +289,8 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     /// Commits the offsets of all processed records, unless `commitInterval` is nil, and leaves the group.
     public func close() async {
-        let (consumer, loop) = (consumer, cluster.loop)
+        let consumer = consumer
+        let loop = cluster.loop
         await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { done(()) } }
         inbox.end(dropsRest: true)
     }
@@ -294,19 +299,19 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let member: GroupMember
-        private let reading: RecordReading
+        private let reading: RecordLoopCursor
 
         init(_ member: GroupMember) {
             self.member = member
-            reading = RecordReading(
-                release: { records, isFinished in member.release(records, isFinished) },
+            reading = RecordLoopCursor(
+                release: { records, isFinished in member.release(records, isFinished: isFinished) },
                 putBack: { records in member.putBack(records) })
         }
 
-        /// Returns the next event, or nil when the member was closed or the task was cancelled. Throws when the membership has
-        /// failed.
+        /// Returns the next event, or nil when the member was closed or the task was cancelled. Throws when the
+        /// membership has failed.
         public mutating func next() async throws(ClusterError) -> GroupEvent? {
-            // A cancelled task may have left the body before its end, so its record does not count.
+            // A canceled task may not have finished the loop body, so don't mark its record as processed.
             guard !Task.isCancelled else { return nil }
             reading.finish()
             while true {
@@ -315,7 +320,8 @@ public final class GroupMember: AsyncSequence, Sendable {
                 case nil: return nil
                 case .records(let records)?: reading.begin(records)
                 case .assigned(let partitions)?: return member.deliverChange(.assigned(partitions))
-                case .revoked(let partitions, let isLost)?: return member.deliverChange(.revoked(partitions, isLost: isLost))
+                case .revoked(let partitions, let isLost)?:
+                    return member.deliverChange(.revoked(partitions, isLost: isLost))
                 }
             }
         }

@@ -1,13 +1,13 @@
-// Iterates over fetched records for one loop of a task. When the loop ends early, the rest goes back to the inbox for the next
-// loop, or is released if it was withdrawn.
+// Iterates over fetched records for one `for await` loop. If the loop exits early, the remaining records return to the
+// inbox for the next loop, or are released if a seek or revocation withdrew them.
 
 import Basics
 import Client
 import Records
 
-final class RecordReading {
+final class RecordLoopCursor {
     private var fetched: FetchedRecords?
-    private var walk: RecordWalk?
+    private var iterator: FetchedRecordIterator?
     /// The offset after the record that the loop's body handles.
     private var nextOffset: Offset?
     private let release: (FetchedRecords, _ isFinished: Bool) -> Void
@@ -31,7 +31,7 @@ final class RecordReading {
         // A loop that ended early may have processed some of the records.
         if let progress = records.progress { records.from = max(records.from, progress.finished) }
         fetched = records
-        walk = RecordWalk(records)
+        iterator = FetchedRecordIterator(records)
     }
 
     /// Marks the current record as processed: the body of the loop has completed.
@@ -48,7 +48,7 @@ final class RecordReading {
         let isWithdrawn = records.progress?.isWithdrawn ?? false
         let found: Record?
         do throws(FetchedRecordsError) {
-            found = isWithdrawn ? nil : try walk?.next()
+            found = isWithdrawn ? nil : try iterator?.next()
         } catch {
             throw ClusterError("\(error)")
         }
@@ -58,6 +58,6 @@ final class RecordReading {
             return nil
         }
         nextOffset = found.offset + 1
-        return IncomingRecord(found, of: records.partition, records.progress)
+        return IncomingRecord(found, of: records.partition, progress: records.progress)
     }
 }

@@ -1,7 +1,7 @@
 // Working in a share group, from Swift programs: an asynchronous sequence of records that no other member has.
 //
-// A record is accepted when the task requests the next element, so when the loop's body has completed. If `break`, an error or
-// cancellation leaves the loop, its last record is released: this member or another one gets it again.
+// A record is accepted when the task requests the next element, so when the loop's body has completed. If `break`, an
+// error or cancellation leaves the loop, its last record is released: this member or another one gets it again.
 
 import Basics
 import Client
@@ -11,26 +11,27 @@ import Synchronization
 
 /// Settings of a member of a share group.
 public struct ShareOptions: Sendable {
-    /// Limit of the records that the member has at the same time. Other members get the rest.
+    /// The maximum number of records that the member holds at once. Other members get the rest.
     public var recordLimit = 500
     /// The member renews the locks of its records for this time. Then other members get them, in case the task hangs.
     public var holdLimit = Duration.seconds(3600)
-    /// Accepts a record when the loop's body has completed. If false, `acknowledge` must be called for each record, by any task:
-    /// for work on several records at once.
+    /// Accepts a record when the loop's body has completed. If false, `acknowledge` must be called for each record, by
+    /// any task: for work on several records at once.
     public var acceptsFinished = true
 
     public init() {}
 }
 
-/// A record that this member has alone, until it is acknowledged.
+/// A record that this member holds exclusively until it is acknowledged.
 public struct SharedRecord: Sendable {
     public let record: IncomingRecord
-    /// The number of deliveries of the record to any member, with this one.
+    /// The number of times the record has been delivered to any member, including this delivery.
     public let deliveryCount: Int
     let delivery: Int
     let lock: RecordLock
 
-    /// Whether the lock of the record has ended, so that other members may have it. Its acknowledgement has no effect then.
+    /// Whether the lock of the record has ended, so that other members may have it. Its acknowledgement has no effect
+    /// then.
     public var isLost: Bool { lock.isLost }
 }
 
@@ -38,9 +39,9 @@ public struct SharedRecord: Sendable {
 public enum Acknowledgement: Sendable {
     /// The record is processed.
     case accept
-    /// This member or another one shall get the record again.
+    /// Makes the record available for redelivery to any member.
     case release
-    /// Nobody can process the record. It goes to the dead letters, if the group has a topic for them.
+    /// The record cannot be processed. It is dead-lettered if the group has a dead-letter topic.
     case reject
 
     var type: AcknowledgementType {
@@ -54,14 +55,16 @@ public enum Acknowledgement: Sendable {
 
 extension Cluster {
     /// Joins a share group (KIP-932), whose members share the records of `topics` one by one.
-    public func share(_ group: String, topics: [String], _ options: ShareOptions = ShareOptions()) async -> ShareMember {
+    public func share(_ group: String, topics: [String], _ options: ShareOptions = ShareOptions()) async -> ShareMember
+    {
         var settings = ShareConsumerSettings(group: group, topics: topics)
-        settings.recordsMax = max(1, options.recordLimit)
+        settings.maxRecords = max(1, options.recordLimit)
         settings.isExact = true
-        settings.holdMax = options.holdLimit
+        settings.maxHold = options.holdLimit
         return await loop.value { [self, settings] done in
-            let consumer = ShareConsumer(client.value, settings)
-            let member = ShareMember(self, Confined(consumer, to: loop), acceptsFinished: options.acceptsFinished)
+            let consumer = ShareConsumer(client.value, settings: settings)
+            let member = ShareMember(
+                self, consumer: Confined(consumer, to: loop), acceptsFinished: options.acceptsFinished)
             consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
             consumer.start()
             done(member)
@@ -77,11 +80,11 @@ public final class ShareMember: AsyncSequence, Sendable {
     private let cluster: Cluster
     private let consumer: Confined<ShareConsumer>
     private let acceptsFinished: Bool
-    private let inbox = WaitingQueue<AcquiredRecords, ClusterError>()
+    private let inbox = BlockingQueue<AcquiredRecords, ClusterError>()
     /// Records of the last delivery that no loop has taken.
     private let unread = Mutex<ArraySlice<SharedRecord>>([])
 
-    init(_ cluster: Cluster, _ consumer: Confined<ShareConsumer>, acceptsFinished: Bool) {
+    init(_ cluster: Cluster, consumer: Confined<ShareConsumer>, acceptsFinished: Bool) {
         self.cluster = cluster
         self.consumer = consumer
         self.acceptsFinished = acceptsFinished
@@ -103,26 +106,27 @@ public final class ShareMember: AsyncSequence, Sendable {
 
     // MARK: Records
 
-    /// Acknowledges a record. The next fetch sends the acknowledgement to the broker, or `commit()`. Only the first call for a
-    /// record counts.
+    /// Acknowledges a record. The next fetch sends the acknowledgement to the broker, or `commit()`. Only the first
+    /// call for a record counts.
     public func acknowledge(_ record: SharedRecord, _ acknowledgement: Acknowledgement = .accept) {
-        acknowledge(record.delivery, record.record.offset...record.record.offset, acknowledgement.type)
+        acknowledge(record.delivery, offsets: record.record.offset...record.record.offset, type: acknowledgement.type)
     }
 
-    private func acknowledge(_ delivery: Int, _ offsets: ClosedRange<Int64>, _ type: AcknowledgementType) {
+    private func acknowledge(_ delivery: Int, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
         let consumer = consumer
-        cluster.loop.post { consumer.value.acknowledge(delivery, offsets, type) }
+        cluster.loop.post { consumer.value.acknowledge(delivery, offsets: offsets, type: type) }
     }
 
-    /// Sends all acknowledgements, and waits until the brokers have stored them. Throws if one has not: then a member gets the
-    /// record again.
+    /// Sends all acknowledgements, and waits until the brokers have stored them. Throws if one has not: then a member
+    /// gets the record again.
     public func commit() async throws(ClusterError) {
         try await cluster.loop.result { [consumer] done in consumer.value.commit(completion: done) }
     }
 
     /// Sends the acknowledgements, releases all other records and leaves the group.
     public func close() async {
-        let (consumer, loop) = (consumer, cluster.loop)
+        let consumer = consumer
+        let loop = cluster.loop
         await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { _ in done(()) } }
         inbox.end(dropsRest: true)
         unread.withLock { $0 = [] }
@@ -138,12 +142,13 @@ public final class ShareMember: AsyncSequence, Sendable {
             }
             guard let records = try await inbox.next() else { return nil }
             let content = records.read()
-            for gap in content.gaps { acknowledge(records.id, gap, .gap) }
-            // Nobody can read these.
-            for damage in content.damage { acknowledge(records.id, damage.offsets, .reject) }
+            for gap in content.gaps { acknowledge(records.id, offsets: gap, type: .gap) }
+            // Reject corrupt records, since no member can read them.
+            for damage in content.damage { acknowledge(records.id, offsets: damage.offsets, type: .reject) }
             let items = content.items.map { item in
                 SharedRecord(
-                    record: IncomingRecord(item.record, of: records.partition, nil), deliveryCount: item.deliveryCount,
+                    record: IncomingRecord(item.record, of: records.partition, progress: nil),
+                    deliveryCount: item.deliveryCount,
                     delivery: records.id, lock: records.lock)
             }
             unread.withLock { $0 = items[...] }
@@ -167,11 +172,11 @@ public final class ShareMember: AsyncSequence, Sendable {
 
         init(_ member: ShareMember) { current = Current(member) }
 
-        /// Returns the next record, or nil when the member was closed or the task was cancelled. Throws when the membership has
-        /// failed.
+        /// Returns the next record, or nil when the member was closed or the task was cancelled. Throws when the
+        /// membership has failed.
         public mutating func next() async throws(ClusterError) -> SharedRecord? {
             let member = current.member
-            // A cancelled task may have left the body before its end, so its record does not count.
+            // A canceled task may not have finished the loop body, so don't accept its record.
             guard !Task.isCancelled else { return nil }
             if let finished = current.record { member.acknowledge(finished) }
             current.record = nil

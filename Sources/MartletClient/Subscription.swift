@@ -1,5 +1,5 @@
-// Connects a consumer by assignment on the event loop with the task that reads. The consumer closes when the last reference to
-// the subscription is released.
+// Connects a consumer by assignment on the event loop with the task that reads. The consumer closes when the last
+// reference to the subscription is released.
 
 import Basics
 import Client
@@ -15,13 +15,13 @@ struct Assignment: Sendable {
 
 /// A consumer on the event loop and the queue of its records.
 final class Subscription: Sendable {
-    let inbox = WaitingQueue<FetchedRecords, ClusterError>()
+    let inbox = BlockingQueue<FetchedRecords, ClusterError>()
     private let unfinished: Mutex<Set<TopicPartition>>
     private let stops: [TopicPartition: Offset]
     private let cluster: Cluster
     private let consumer: Confined<Consumer>
 
-    private init(_ cluster: Cluster, _ consumer: Confined<Consumer>, _ assignment: [Assignment]) {
+    private init(_ cluster: Cluster, consumer: Confined<Consumer>, assignment: [Assignment]) {
         self.cluster = cluster
         self.consumer = consumer
         unfinished = Mutex(Set(assignment.map(\.partition)))
@@ -31,11 +31,12 @@ final class Subscription: Sendable {
     }
 
     static func begin(
-        _ cluster: Cluster, _ settings: ConsumerSettings, _ assignment: [Assignment]
+        _ cluster: Cluster, settings: ConsumerSettings, assignment: [Assignment]
     ) async -> Subscription {
         await cluster.loop.value { done in
-            let consumer = Consumer(cluster.client.value, settings)
-            let subscription = Subscription(cluster, Confined(consumer, to: cluster.loop), assignment)
+            let consumer = Consumer(cluster.client.value, settings: settings)
+            let subscription = Subscription(
+                cluster, consumer: Confined(consumer, to: cluster.loop), assignment: assignment)
             consumer.onEvent = { [weak subscription] event in subscription?.handleEvent(event) }
             for item in assignment { consumer.assign(item.partition, from: item.from, stop: item.stop) }
             done(subscription)

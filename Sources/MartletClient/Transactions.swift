@@ -1,4 +1,5 @@
-// Transactions from Swift programs: records of several topics, and offsets of a group, are committed together or not at all.
+// Transactions from Swift programs: records of several topics, and offsets of a group, are committed together or not at
+// all.
 
 import Basics
 import Client
@@ -6,9 +7,9 @@ import Synchronization
 import Environment
 
 extension Cluster {
-    /// Makes a producer whose records belong to transactions. It takes over `transactionalId`: the brokers reject an older
-    /// producer with this id, and abort its open transaction. So each copy of a program needs an id of its own, which it keeps
-    /// over restarts.
+    /// Makes a producer whose records belong to transactions. It takes over `transactionalId`: the brokers reject an
+    /// older producer with this id, and abort its open transaction. So each copy of a program needs an id of its own,
+    /// which it keeps over restarts.
     ///
     /// - Parameter timeout: time after which the cluster aborts a transaction by itself.
     public func transactionalProducer(
@@ -18,8 +19,10 @@ extension Cluster {
         settings.acks = -1
         settings.transactionalId = transactionalId
         settings.transactionTimeout = timeout
-        let made = TransactionalProducer(self, await makeProducer(settings))
-        try await made.run { producer, deadline, done in producer.beginTransactions(deadline: deadline, completion: done) }
+        let made = TransactionalProducer(self, producer: await makeProducer(settings))
+        try await made.run { producer, deadline, done in
+            producer.beginTransactions(deadline: deadline, completion: done)
+        }
         return made
     }
 }
@@ -30,10 +33,10 @@ public final class TransactionalProducer: Sendable {
     private let producer: Confined<Producer>
     private let records: ClusterProducer
 
-    init(_ cluster: Cluster, _ producer: Confined<Producer>) {
+    init(_ cluster: Cluster, producer: Confined<Producer>) {
         self.cluster = cluster
         self.producer = producer
-        records = ClusterProducer(cluster, producer)
+        records = ClusterProducer(cluster, producer: producer)
     }
 
     deinit {
@@ -41,28 +44,33 @@ public final class TransactionalProducer: Sendable {
         cluster.loop.post { producer.value.close() }
     }
 
-    /// Runs `body` in a transaction, and commits it when `body` returns. If `body` throws, or the commit fails, the transaction
-    /// is aborted, and the call throws the error. After a timeout of the commit, the transaction may be committed nevertheless; its
-    /// group members continue at the committed offsets. One task at a time may call this.
+    /// Runs `body` in a transaction, and commits it when `body` returns. If `body` throws, or the commit fails, the
+    /// transaction is aborted, and the call throws the error. After a timeout of the commit, the transaction may be
+    /// committed nevertheless; its group members continue at the committed offsets. One task at a time may call this.
     @discardableResult
     public func transaction<Value: Sendable>(
         _ body: (ClusterTransaction) async throws -> Value
     ) async throws -> Value {
-        let transaction = ClusterTransaction(producer, records)
+        let transaction = ClusterTransaction(producer, records: records)
         do {
             let value = try await body(transaction)
-            try await run { producer, deadline, done in producer.commitTransaction(deadline: deadline, completion: done) }
+            try await run { producer, deadline, done in producer.commitTransaction(deadline: deadline, completion: done)
+            }
             for member in transaction.members.all { await member.endTransaction(isCommitted: true) }
             return value
         } catch {
             // An error of the abort is dropped: the caller gets the first one, which has the reason.
-            _ = try? await run { producer, deadline, done in producer.abortTransaction(deadline: deadline, completion: done) }
+            _ = try? await run { producer, deadline, done in
+                producer.abortTransaction(deadline: deadline, completion: done)
+            }
             for member in transaction.members.all { await member.endTransaction(isCommitted: false) }
             throw error
         }
     }
 
-    func run(_ body: @escaping @Sendable (Producer, Instant, @escaping ResultHandler<Void>) -> Void) async throws(ClusterError) {
+    func run(_ body: @escaping @Sendable (Producer, Instant, @escaping ResultHandler<Void>) -> Void)
+        async throws(ClusterError)
+    {
         try await cluster.loop.result { [producer] done in
             // The records of a transaction may take as long as their delivery.
             let deadline = producer.value.client.loop.now + producer.value.settings.deliveryTimeout
@@ -77,7 +85,10 @@ public struct ClusterTransaction: Sendable {
     private let records: ClusterProducer
     let members = Members()
 
-    init(_ producer: Confined<Producer>, _ records: ClusterProducer) { (self.producer, self.records) = (producer, records) }
+    init(_ producer: Confined<Producer>, records: ClusterProducer) {
+        self.producer = producer
+        self.records = records
+    }
 
     /// The members whose offsets belong to the transaction.
     final class Members: Sendable {
@@ -102,9 +113,9 @@ public struct ClusterTransaction: Sendable {
         try await self.records.send(records, to: topic)
     }
 
-    /// Makes the offsets of the records that `member` has processed part of the transaction. After a commit the group continues
-    /// behind them. After an abort the member gets the records again. `commitInterval` of the member must be nil. A record counts
-    /// as processed when the loop's body has completed; `through` adds the current one.
+    /// Makes the offsets of the records that `member` has processed part of the transaction. After a commit the group
+    /// continues behind them. After an abort the member gets the records again. `commitInterval` of the member must be
+    /// nil. A record counts as processed when the loop's body has completed; `through` adds the current one.
     public func commit(_ member: GroupMember, through record: IncomingRecord? = nil) async throws(ClusterError) {
         members.add(member)
         try await member.commit(in: producer, through: record)

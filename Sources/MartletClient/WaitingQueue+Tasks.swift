@@ -1,8 +1,8 @@
-// How a task reads what the event loop has put into a queue. At most one task waits at a time.
+// Async reading from a queue that the event loop fills. At most one task may wait at a time.
 
 package import Reactor
 
-extension WaitingQueue {
+extension BlockingQueue {
     /// Returns the next value, or nil at the end of the stream and in a cancelled task.
     package func next() async throws(Failure) -> Value? {
         while true {

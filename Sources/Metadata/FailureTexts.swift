@@ -32,13 +32,13 @@ enum ControllerRejection {
         switch self {
         case .otherCluster:
             "a controller belongs to another cluster: check controller.quorum.bootstrap.servers and controller.quorum.voters"
-        case .missingRight: "a controller refuses this node: \(missingRightAdvice)"
+        case .missingRight: "a controller refuses this node: \(missingPermissionAdvice)"
         }
     }
 }
 
-/// What an operator can do where other nodes refuse this one.
-package let missingRightAdvice =
+/// Operator advice for when other nodes deny this node's requests.
+package let missingPermissionAdvice =
     "its user must be in super.users of all nodes, or have the right cluster-action"
     + " (martlet acl add --allow USER --operation cluster-action --cluster); the log of the other node names the user"
 

@@ -1,38 +1,40 @@
-// What the rest of a node knows of the TLS and the logins of its listeners.
+// The interface to the TLS and SASL state of a node's listeners.
 
 package import Basics
 package import Environment
 
-/// Any thread may call.
+/// Thread-safe.
 package protocol ListenerSecurity: AnyObject, Sendable {
-    /// The networks of the listeners with TLS or logins, by name. Connections to the same listener of other nodes use them, too.
+    /// The networks of the listeners with TLS or logins, by name. Connections to the same listener of other nodes use
+    /// them, too.
     var networks: [String: any Network] { get }
     /// The listeners with TLS, sorted by name.
     var encrypted: [EncryptedListener] { get }
 
-    /// Returns why the node cannot use certificates as `settings` say, or nil. The keys are those of `ListenerKey.isStore`. Blocks.
+    /// Returns why the node cannot use certificates as `settings` say, or nil. The keys are those of
+    /// `ListenerKey.isStore`. Blocks.
     func rejection(of settings: [String: String]) -> String?
     /// Reads all files with certificates again, for new connections. Blocks.
-    func readCertificates()
+    func reloadCertificates()
 }
 
 package struct EncryptedListener: Hashable, Sendable {
     package var name: String
     /// When its certificate expires.
-    package var end: Timestamp
+    package var expiresAt: Timestamp
     /// Connections whose handshake failed, or whose peer was rejected during it.
     package var failureCount: Int
 
-    package init(name: String, end: Timestamp, failureCount: Int) {
+    package init(name: String, expiresAt: Timestamp, failureCount: Int) {
         self.name = name
-        self.end = end
+        self.expiresAt = expiresAt
         self.failureCount = failureCount
     }
 
     /// Whole days until the certificate expires; below zero if it has expired.
     package func remainingDays(at now: Timestamp) -> Int {
         let day = 86_400_000.0
-        return Int((Double(end.milliseconds - now.milliseconds) / day).rounded(.down))
+        return Int((Double(expiresAt.milliseconds - now.milliseconds) / day).rounded(.down))
     }
 
     /// Returns a warning if the certificate expires within 30 days or has expired; else nil.

@@ -1,5 +1,5 @@
-// Periodic elections by the active controller: it makes preferred replicas leaders again, and elects out-of-sync leaders for
-// partitions without a leader whose topic allows unclean elections.
+// Periodic elections by the active controller: it makes preferred replicas leaders again, and elects out-of-sync
+// leaders for partitions without a leader whose topic allows unclean elections.
 
 import ClusterImage
 import Configuration
@@ -26,8 +26,9 @@ extension MetadataDriver {
         append(records) { failure in
             guard let failure else { return self.elect(decide) }
             self.logger.warning(
-                "controller", "an election of partition leaders failed; the next one is tried at the usual time",
-                [("reason", "\(failure)")])
+                "controller",
+                message: "an election of partition leaders failed; the next one is tried at the usual time",
+                fields: [("reason", "\(failure)")])
         }
     }
 }

@@ -12,12 +12,12 @@ import WireProtocol
 extension MetadataDriver {
     // MARK: Election
 
-    /// Begins to lead in `epoch`. The first batch of the epoch has the leader change and, if the log does not name them yet or
-    /// has an old endpoint of this node, the voters (KIP-853).
+    /// Begins to lead in `epoch`. The first batch of the epoch has the leader change and, if the log does not name them
+    /// yet or has an old endpoint of this node, the voters (KIP-853).
     func lead(_ epoch: LeaderEpoch, granting: [ReplicaKey]) {
         // An earlier effect of the same turn may have ended the leadership.
         guard quorum.isLeader, quorum.epoch == epoch else { return }
-        logger.info("metadata", "leads the quorum", [("epoch", "\(epoch)")])
+        logger.info("metadata", message: "leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = true
         log.beginEpoch(epoch)
         let change = LeaderChangeMessage {
@@ -37,7 +37,8 @@ extension MetadataDriver {
             guard error.isOutOfResources else { return self.fail(error) }
             // Another voter may have free space. A lone voter stands for election again until it has.
             self.logger.error(
-                "metadata", "cannot act as the active controller: the disk of the metadata log is full", [("reason", "\(error)")])
+                "metadata", message: "cannot act as the active controller: the disk of the metadata log is full",
+                fields: [("reason", "\(error)")])
             self.resign()
         }
         guard failure == nil, isActive else { return }
@@ -46,7 +47,8 @@ extension MetadataDriver {
             append(controller.bootstrap(bootstrap)) { _ in }
         }
         sessions.begin(
-            controller.image.brokers.values.filter { !$0.isFenced }.map(\.id).sorted(), at: nextOffset + -1, now: loop.now)
+            controller.image.brokers.values.filter { !$0.isFenced }.map(\.id).sorted(), at: nextOffset + -1,
+            now: loop.now)
         scheduleSessionExpiry()
         scheduleNoOpRecord()
     }
@@ -62,16 +64,16 @@ extension MetadataDriver {
         return quorum.voterHistory.latestOffset == .none && log.startOffset == .zero || moved != known ? moved : nil
     }
 
-    /// Ends the leadership. Records that are not committed get the result NOT_CONTROLLER, although the next leader may still
-    /// commit them.
+    /// Ends the leadership. Records that are not committed get the result NOT_CONTROLLER, although the next leader may
+    /// still commit them.
     func stopLeading() {
-        logger.info("metadata", "no longer leads the quorum", [("epoch", "\(epoch)")])
+        logger.info("metadata", message: "no longer leads the quorum", fields: [("epoch", "\(epoch)")])
         isActive = false
         updateBalance()
         if let sessionTimer { loop.cancel(sessionTimer) }
         sessionTimer = nil
-        let completions = waiting.compactMap(\.completion)
-        for index in waiting.indices { waiting[index].completion = nil }
+        let completions = pendingCommits.compactMap(\.completion)
+        for index in pendingCommits.indices { pendingCommits[index].completion = nil }
         for completion in completions { completion(.notController) }
     }
 
@@ -82,7 +84,7 @@ extension MetadataDriver {
         append(records, isControl: true, changed: ChangedTopics(), voters: voters) { _ in }
     }
 
-    /// The number of replicas that each broker has files for. Brokers that have not said it are missing.
+    /// Each broker's replica capacity under its open-file limit, if reported.
     var replicaLimits: [NodeId: Int] {
         var limits = sessions.replicaLimits
         limits[quorum.local.id] = callbacks.replicaLimit()
@@ -91,15 +93,17 @@ extension MetadataDriver {
 
     // MARK: No-op records
 
-    /// Appends a no-op record when no other record was appended for `metadata.max.idle.interval.ms`, so that the progress of
-    /// followers shows (KIP-835). A lone node has no followers, and writes such records only if the key is set.
+    /// Appends a no-op record when no other record was appended for `metadata.max.idle.interval.ms`, so that the
+    /// progress of followers shows (KIP-835). A lone node has no followers, and writes such records only if the key is
+    /// set.
     private func scheduleNoOpRecord() {
         let key = "metadata.max.idle.interval.ms"
         guard node.int(key) > 0, quorum.voters.voters.count > 1 || node.origin(of: key) != .defaultValue else { return }
-        let (end, leading) = (log.endOffset, epoch)
+        let end = log.endOffset
+        let leading = epoch
         _ = loop.schedule(at: loop.now + .milliseconds(node.int(key))) {
             guard !self.isClosed, self.isActive, self.epoch == leading else { return }
-            if self.log.endOffset == end { self.append([VersionedRecord(.noOp(NoOpRecord()), 0)]) { _ in } }
+            if self.log.endOffset == end { self.append([VersionedRecord(.noOp(NoOpRecord()), version: 0)]) { _ in } }
             self.scheduleNoOpRecord()
         }
     }

@@ -1,7 +1,8 @@
-// Carries out the effects that `Quorum` returns: disk work in order, requests to other nodes, responses to theirs, and timers.
+// Carries out the effects that `Quorum` returns: disk work in order, requests to other nodes, responses to theirs, and
+// timers.
 //
-// The pool runs one job at a time, and a sync only if no other job waits, so that a truncation never overlaps a sync. `Quorum`
-// itself holds back every message that relies on unfinished disk work.
+// The pool runs one job at a time, and a sync only if no other job waits, so that a truncation never overlaps a sync.
+// `Quorum` itself holds back every message that relies on unfinished disk work.
 
 import Basics
 import Bytes
@@ -29,23 +30,26 @@ extension MetadataDriver {
         snapshots.onWritten = { id, start, startEpoch in
             self.quorum.snapshotted(id, start: start, startEpoch: startEpoch)
         }
-        logOtherVoters()
+        warnIfConfiguredVotersIgnored()
         // The records in the log are visible when the quorum has committed them.
-        waiting.append(
-            Waiting(
-                committedAt: log.endOffset, image: controller.image, changedTopics: ChangedTopics(topics: [], everything: true),
+        pendingCommits.append(
+            PendingCommit(
+                committedAt: log.endOffset, image: controller.image,
+                changedTopics: ChangedTopics(topics: [], everything: true),
                 completion: nil))
-        carryOut(quorum.start(now: loop.now))
+        execute(quorum.start(now: loop.now))
     }
 
-    /// Whoever configures voters behind the first start of a lone node would otherwise wait for them in vain.
-    private func logOtherVoters() {
+    /// Warns if `controller.quorum.voters` is ignored because the log has a different voter set. An operator who adds
+    /// voters after a single node's first start would otherwise wait for them indefinitely.
+    private func warnIfConfiguredVotersIgnored() {
         func text(_ voters: VoterSet) -> String { voters.voters.map(\.key.id.description).joined(separator: ",") }
-        let (configured, known) = (text(node.staticVoters), text(quorum.voters))
+        let configured = text(node.staticVoters)
+        let known = text(quorum.voters)
         guard quorum.voters.isDynamic, !configured.isEmpty, configured != known else { return }
         logger.warning(
-            "quorum", "controller.quorum.voters has no effect: the metadata log names other voters",
-            [("configured", configured), ("voters", known)])
+            "quorum", message: "controller.quorum.voters has no effect: the metadata log names other voters",
+            fields: [("configured", configured), ("voters", known)])
     }
 
     /// Handles a request of another replica. `reply` runs once, with the result and the records that it carries.
@@ -56,11 +60,11 @@ extension MetadataDriver {
         let token = nextToken
         nextToken += 1
         replies[token] = reply
-        carryOut(quorum.receive(request, token: token, now: loop.now))
+        execute(quorum.receive(request, token: token, now: loop.now))
     }
 
-    /// Changes the voters. `completion` runs when the change is committed or, with `finishesWhenWritten`, written, and when it
-    /// fails.
+    /// Changes the voters. `completion` runs when the change is committed or, with `finishesWhenWritten`, written, and
+    /// when it fails.
     func changeVoters(
         _ change: VoterChange, deadline: Instant, finishesWhenWritten: Bool = false,
         completion: @escaping (VoterChangeError?) -> Void
@@ -68,13 +72,13 @@ extension MetadataDriver {
         let token = nextToken
         nextToken += 1
         changeReplies[token] = completion
-        carryOut(
+        execute(
             quorum.changeVoters(
                 change, token: token, deadline: deadline, finishesWhenWritten: finishesWhenWritten, now: loop.now))
     }
 
     /// Resigns as the leader, if this replica is one.
-    func resign() { carryOut(quorum.resign(now: loop.now)) }
+    func resign() { execute(quorum.resign(now: loop.now)) }
 
     /// Time that a resigning leader waits for the other voters to learn of it.
     private static let resignationTimeout: Duration = .seconds(5)
@@ -94,10 +98,11 @@ extension MetadataDriver {
 
     // MARK: Effects
 
-    /// Carries out effects. Records that are appended meanwhile, such as the first ones of a new leader, share one sync.
-    func carryOut(_ effects: [Quorum.Effect], with payload: QuorumPayload = .none) {
+    /// Carries out effects. Records that are appended meanwhile, such as the first ones of a new leader, share one
+    /// sync.
+    func execute(_ effects: [Quorum.Effect], with payload: QuorumPayload = .none) {
         depth += 1
-        for effect in effects where failure == nil { carryOut(effect, payload) }
+        for effect in effects where failure == nil { execute(effect, payload: payload) }
         if depth == 1 { reportControllerChange() }
         depth -= 1
         guard depth == 0 else { return }
@@ -109,11 +114,12 @@ extension MetadataDriver {
     private func reportControllerChange() {
         let leader = quorum.leader ?? .none
         guard leader != reportedLeader || isActive != reportedActive else { return }
-        (reportedLeader, reportedActive) = (leader, isActive)
+        reportedLeader = leader
+        reportedActive = isActive
         callbacks.controllerChanged(leader, isActive)
     }
 
-    private func carryOut(_ effect: Quorum.Effect, _ payload: QuorumPayload) {
+    private func execute(_ effect: Quorum.Effect, payload: QuorumPayload) {
         switch effect {
         case .persist(let state):
             let store = store
@@ -122,12 +128,13 @@ extension MetadataDriver {
                 return nil
             }
         case .truncate(let offset): truncate(to: offset)
-        case .storePiece(let id, let position): storePiece(id, position, payload)
+        case .storeSnapshotChunk(let id, let position): storeSnapshotChunk(id, position: position, payload: payload)
         case .install(let id): install(id)
-        case .send(let request, let destination, let id): send(request, to: destination, id)
-        case .respond(let response, let token): reply(token, response, .none)
-        case .serve(let response, let offset, let token): serve(response, from: offset, token)
-        case .servePiece(let fetch, let response, let token): servePiece(fetch, response, token)
+        case .send(let request, let destination, let id): send(request, to: destination, id: id)
+        case .respond(let response, let token): reply(token, response: response, records: .none)
+        case .serve(let response, let offset, let token): serve(response, from: offset, token: token)
+        case .serveSnapshotChunk(let fetch, let response, let token):
+            serveSnapshotChunk(fetch, response: response, token: token)
         case .append: if case .batches(let batches) = payload { appendFetched(batches) }
         case .lead(let epoch, let granting): lead(epoch, granting: granting)
         case .stopLeading: stopLeading()
@@ -148,14 +155,14 @@ extension MetadataDriver {
         timer = loop.schedule(at: deadline) {
             self.timer = nil
             guard !self.isClosed, self.failure == nil else { return }
-            self.carryOut(self.quorum.tick(now: max(self.loop.now, deadline)))
+            self.execute(self.quorum.tick(now: max(self.loop.now, deadline)))
         }
     }
 
     // MARK: Following
 
-    /// Writes batches from the leader. If the disk is full, the batches stay in memory, and nothing more is fetched until they
-    /// are durable.
+    /// Writes batches from the leader. If the disk is full, the batches stay in memory, and nothing more is fetched
+    /// until they are durable.
     private func appendFetched(_ batches: [RecordBatch]) {
         unwritten += batches
         writeFetched()
@@ -175,19 +182,20 @@ extension MetadataDriver {
             unwritten.removeFirst()
             do {
                 for (offset, voters) in try batch.voterSets() { quorum.votersRead(voters, at: offset) }
-                changed.form(self.changedTopics(by: try replay(batch)))
+                changed.formUnion(self.changedTopics(by: try replay(batch)))
             } catch {
-                return fail(.malformed(path: store.directory, reason: "a batch at \(batch.header.baseOffset): \(error)"))
+                return fail(
+                    .malformed(path: store.directory, reason: "a batch at \(batch.header.baseOffset): \(error)"))
             }
         }
         guard log.endOffset > before else { return }
-        waiting.append(
-            Waiting(committedAt: log.endOffset, image: controller.image, changedTopics: changed, completion: nil))
+        pendingCommits.append(
+            PendingCommit(committedAt: log.endOffset, image: controller.image, changedTopics: changed, completion: nil))
     }
 
     // MARK: Jobs
 
-    func begin(_ name: String, _ run: @escaping @Sendable () throws(StorageError) -> ReloadedMetadata?) {
+    func begin(_ name: String, run: @escaping @Sendable () throws(StorageError) -> ReloadedMetadata?) {
         jobs.append(QuorumJob(name: name, run: run))
     }
 
@@ -201,11 +209,11 @@ extension MetadataDriver {
         let driver = Confined(self, to: loop)
         environment.pool.run {
             let result = Result(catching: job.run)
-            driver.confinement.post { driver.value.finishWork(job, result) }
+            driver.confinement.post { driver.value.finishWork(job, result: result) }
         }
     }
 
-    private func finishWork(_ job: QuorumJob, _ result: Result<ReloadedMetadata?, StorageError>) {
+    private func finishWork(_ job: QuorumJob, result: Result<ReloadedMetadata?, StorageError>) {
         guard !isClosed else { return }
         isBusy = false
         switch result {
@@ -213,12 +221,14 @@ extension MetadataDriver {
             lacksSpace = false
             jobs.removeFirst()
             if let reloaded { adopt(reloaded) }
-            carryOut(quorum.workFinished(now: loop.now))
+            execute(quorum.workFinished(now: loop.now))
             publishCommitted(upTo: quorum.highWatermark)
         case .failure(let error) where error.isOutOfResources: waitForSpace(error)
         case .failure(let error):
             jobs = []
-            logger.error("metadata", "cannot write the metadata log or its files", [("job", job.name), ("reason", "\(error)")])
+            logger.error(
+                "metadata", message: "cannot write the metadata log or its files",
+                fields: [("job", job.name), ("reason", "\(error)")])
             fail(error)
         }
     }
@@ -226,7 +236,9 @@ extension MetadataDriver {
     /// Tries the disk work again until there is free space: the records are already applied, so they cannot be dropped.
     private func waitForSpace(_ error: StorageError) {
         if !lacksSpace {
-            logger.warning("metadata", "waits for free space on the disk of the metadata log", [("reason", "\(error)")])
+            logger.warning(
+                "metadata", message: "waits for free space on the disk of the metadata log",
+                fields: [("reason", "\(error)")])
         }
         lacksSpace = true
         guard !isBusy else { return }
@@ -253,16 +265,16 @@ extension MetadataDriver {
             } catch {
                 failure = error
             }
-            driver.confinement.post { driver.value.synced(upTo: end, failure) }
+            driver.confinement.post { driver.value.synced(upTo: end, failure: failure) }
         }
     }
 
-    private func synced(upTo end: Offset, _ failure: StorageError?) {
+    private func synced(upTo end: Offset, failure: StorageError?) {
         guard !isClosed else { return }
         isBusy = false
         guard let failure else {
             lacksSpace = false
-            return carryOut(quorum.synced(upTo: end, now: loop.now))
+            return execute(quorum.synced(upTo: end, now: loop.now))
         }
         if failure.isOutOfResources { waitForSpace(failure) } else { fail(failure) }
     }
@@ -271,44 +283,52 @@ extension MetadataDriver {
 
     private func truncate(to offset: Offset) {
         unwritten = []
-        dropWaiting(behind: offset)
-        let (log, loader, checkpoint) = (log, loader, callbacks.checkpoint)
+        failPendingCommits(behind: offset)
+        let log = log
+        let loader = loader
+        let checkpoint = callbacks.checkpoint
         begin("truncation") { () throws(StorageError) in
             _ = try log.truncate(to: offset)
             try checkpoint()
             return try loader.reload(log)
         }
-        logger.info("metadata", "truncated the metadata log: the leader has other records", [("offset", "\(offset)")])
+        logger.info(
+            "metadata", message: "truncated the metadata log: the leader has other records",
+            fields: [("offset", "\(offset)")])
     }
 
-    private func storePiece(_ id: OffsetAndEpoch, _ position: Int, _ payload: QuorumPayload) {
-        guard case .piece(let bytes) = payload else { return }
-        let (store, copy) = (store, ByteSlice(bytes.array))
+    private func storeSnapshotChunk(_ id: OffsetAndEpoch, position: Int, payload: QuorumPayload) {
+        guard case .chunk(let bytes) = payload else { return }
+        let store = store
+        let copy = ByteSlice(bytes.array)
         begin("piece of a snapshot") { () throws(StorageError) in
-            try store.writePiece(copy, of: id, at: position)
+            try store.writeChunk(copy, of: id, at: position)
             return nil
         }
     }
 
     private func install(_ id: OffsetAndEpoch) {
         unwritten = []
-        dropWaiting(behind: .none)
-        let (log, loader, store, checkpoint) = (log, loader, store, callbacks.checkpoint)
+        failPendingCommits(behind: .none)
+        let log = log
+        let loader = loader
+        let store = store
+        let checkpoint = callbacks.checkpoint
         begin("snapshot") { () throws(StorageError) in
-            try store.finishPieces(of: id)
+            try store.finishTransfer(of: id)
             try log.truncateFully(startingAt: id.end)
             try checkpoint()
             try store.removeSnapshots(below: id.end)
             return try loader.reload(log)
         }
         snapshots.installed(id)
-        logger.info("metadata", "installs a snapshot from the leader", [("end", "\(id.end)")])
+        logger.info("metadata", message: "installs a snapshot from the leader", fields: [("end", "\(id.end)")])
     }
 
     /// Fails all decisions above `offset`, which this replica can no longer commit.
-    private func dropWaiting(behind offset: Offset) {
-        let dropped = waiting.filter { $0.committedAt > offset }
-        waiting.removeAll { $0.committedAt > offset }
+    private func failPendingCommits(behind offset: Offset) {
+        let dropped = pendingCommits.filter { $0.committedAt > offset }
+        pendingCommits.removeAll { $0.committedAt > offset }
         for entry in dropped { entry.completion?(.notController) }
     }
 
@@ -316,52 +336,60 @@ extension MetadataDriver {
         let gaps = controller.featureGaps
         controller = Controller(image: reloaded.image, node: node, seed: environment.random.next())
         controller.featureGaps = gaps
-        if log.endOffset == log.startOffset, log.startOffset > .zero { quorum.votersRead(reloaded.snapshotVoters, at: nil) }
-        waiting.append(
-            Waiting(
-                committedAt: log.endOffset, image: controller.image, changedTopics: ChangedTopics(topics: [], everything: true),
+        if log.endOffset == log.startOffset, log.startOffset > .zero {
+            quorum.votersRead(reloaded.snapshotVoters, at: nil)
+        }
+        pendingCommits.append(
+            PendingCommit(
+                committedAt: log.endOffset, image: controller.image,
+                changedTopics: ChangedTopics(topics: [], everything: true),
                 completion: nil))
     }
 
     // MARK: Responses
 
-    private func reply(_ token: UInt64, _ response: QuorumResponse, _ records: RecordsField) {
+    private func reply(_ token: UInt64, response: QuorumResponse, records: RecordsField) {
         replies.removeValue(forKey: token)?(response, records)
     }
 
     /// Reads the batches on the pool, since it may wait for the disk.
-    private func serve(_ response: QuorumResponse, from offset: Offset, _ token: UInt64) {
-        guard offset < log.endOffset else { return reply(token, response, .bytes(.empty)) }
-        let (log, bytesMax) = (log, senderInfo.fetchBytesMax)
+    private func serve(_ response: QuorumResponse, from offset: Offset, token: UInt64) {
+        guard offset < log.endOffset else { return reply(token, response: response, records: .bytes(.empty)) }
+        let log = log
+        let maxBytes = senderInfo.maxFetchBytes
         let driver = Confined(self, to: loop)
         environment.pool.run {
-            let read = try? log.read(from: offset, limit: log.endOffset, countMax: bytesMax, wholeFirst: true)
+            let read = try? log.read(from: offset, limit: log.endOffset, maxCount: maxBytes, wholeFirst: true)
             driver.confinement.post {
                 guard let region = read?.region else {
                     return driver.value.reply(
-                        token, QuorumResponse(error: .other, epoch: response.epoch, leader: response.leader), .none)
+                        token, response: QuorumResponse(error: .other, epoch: response.epoch, leader: response.leader),
+                        records: .none)
                 }
-                driver.value.reply(token, response, .pieces([.file(region)]))
+                driver.value.reply(token, response: response, records: .pieces([.file(region)]))
             }
         }
     }
 
-    private func servePiece(_ fetch: QuorumRequest.FetchSnapshot, _ response: QuorumResponse, _ token: UInt64) {
-        let (store, bytesMax) = (store, min(senderInfo.snapshotBytesMax, max(1, fetch.bytesMax)))
+    private func serveSnapshotChunk(_ fetch: QuorumRequest.FetchSnapshot, response: QuorumResponse, token: UInt64) {
+        let store = store
+        let maxBytes = min(senderInfo.maxSnapshotBytes, max(1, fetch.maxBytes))
         let driver = Confined(self, to: loop)
         environment.pool.run {
-            // The checkpoint from formatting is no snapshot for followers: the first leader writes its records to the log.
+            // The checkpoint from formatting is no snapshot for followers: the first leader writes its records to the
+            // log.
             let isSnapshot = fetch.snapshot.end > .zero
-            let piece = isSnapshot ? try? store.readPiece(of: fetch.snapshot, at: fetch.position, bytesMax: bytesMax) : nil
+            let chunk =
+                isSnapshot ? try? store.readChunk(of: fetch.snapshot, at: fetch.position, maxBytes: maxBytes) : nil
             driver.confinement.post {
                 var response = response
-                guard let piece, piece.bytes.count > 0 else {
-                    response.error = piece == nil ? .snapshotNotFound : .positionOutOfRange
-                    return driver.value.reply(token, response, .bytes(.empty))
+                guard let chunk, chunk.bytes.count > 0 else {
+                    response.error = chunk == nil ? .snapshotNotFound : .positionOutOfRange
+                    return driver.value.reply(token, response: response, records: .bytes(.empty))
                 }
-                response.body = .snapshotPiece(
-                    fetch.snapshot, position: fetch.position, count: piece.bytes.count, size: piece.size)
-                driver.value.reply(token, response, .bytes(piece.bytes))
+                response.body = .snapshotChunk(
+                    fetch.snapshot, position: fetch.position, count: chunk.bytes.count, size: chunk.size)
+                driver.value.reply(token, response: response, records: .bytes(chunk.bytes))
             }
         }
     }

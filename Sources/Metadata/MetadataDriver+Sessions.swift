@@ -1,4 +1,4 @@
-// The sessions of brokers at the active controller. `BrokerSessions` has the decisions.
+// Runs the timers and connection probes for `BrokerSessions` on the active controller.
 
 package import Basics
 import ClusterImage
@@ -7,7 +7,7 @@ import Controller
 import Environment
 
 extension MetadataDriver {
-    /// Fences the brokers whose session has expired, tries to connect to those that may have ended, and sets the timer for the next one.
+    /// Schedules the next session check, which fences expired brokers and probes those that may have exited.
     func scheduleSessionExpiry() {
         if let sessionTimer { loop.cancel(sessionTimer) }
         sessionTimer = nil
@@ -17,16 +17,16 @@ extension MetadataDriver {
             self.sessionTimer = nil
             guard self.isActive, !self.isClosed else { return }
             for broker in self.sessions.overdue(at: self.loop.now) {
-                self.fence(broker, "it sent no heartbeat within broker.session.timeout.ms")
+                self.fence(broker, reason: "it sent no heartbeat within broker.session.timeout.ms")
             }
             for broker in self.sessions.takeProbes(at: self.loop.now) { self.probe(broker) }
             self.scheduleSessionExpiry()
         }
     }
 
-    private func fence(_ broker: NodeId, _ reason: String) {
+    private func fence(_ broker: NodeId, reason: String) {
         if controller.image.isUnfenced(broker) {
-            logger.warning("controller", "fencing a broker: \(reason)", [("broker", "\(broker)")])
+            logger.warning("controller", message: "fencing a broker: \(reason)", fields: [("broker", "\(broker)")])
         }
         sessions.forget(broker)
         append(controller.fenceWithoutShutdown(broker)) { failure in
@@ -37,9 +37,9 @@ extension MetadataDriver {
         }
     }
 
-    // MARK: Ended processes
+    // MARK: Detecting exited brokers
 
-    /// A connection has ended that brought heartbeats of `broker`.
+    /// Called when the connection carrying `broker`'s heartbeats closes.
     package func heartbeatConnectionEnded(_ broker: NodeId) {
         guard isActive, !isClosed else { return }
         sessions.connectionEnded(broker, now: loop.now)
@@ -49,12 +49,14 @@ extension MetadataDriver {
     /// Tries to connect to a broker, and fences it if its process has ended.
     private func probe(_ broker: NodeId) {
         let registered = controller.image.brokers[broker]
-        // Others may be for clients in another network, where their names mean something else.
+        // Prefer the inter-broker listener: other listeners' host names may resolve correctly only on the clients'
+        // network.
         let endpoints = registered?.endpoint(node.interBrokerListener).map { [$0] } ?? registered?.endpoints ?? []
         let probe = ListenerProbe(count: endpoints.count) { isRefused in
-            guard self.isActive, !self.isClosed, self.controller.image.brokers[broker]?.epoch == registered?.epoch else { return }
-            let hasEnded = self.sessions.endProbe(broker, isRefused: isRefused, now: self.loop.now)
-            if hasEnded { self.fence(broker, "its process has ended") }
+            guard self.isActive, !self.isClosed, self.controller.image.brokers[broker]?.epoch == registered?.epoch
+            else { return }
+            let hasExited = self.sessions.endProbe(broker, isRefused: isRefused, now: self.loop.now)
+            if hasExited { self.fence(broker, reason: "its process has ended") }
             self.scheduleSessionExpiry()
         }
         for endpoint in endpoints {
@@ -75,7 +77,10 @@ private final class ListenerProbe {
     private var remaining: Int
     private var completion: ((Bool) -> Void)?
 
-    init(count: Int, completion: @escaping (Bool) -> Void) { (remaining, self.completion) = (count, completion) }
+    init(count: Int, completion: @escaping (Bool) -> Void) {
+        remaining = count
+        self.completion = completion
+    }
 
     func add(isRefused: Bool) {
         remaining -= 1

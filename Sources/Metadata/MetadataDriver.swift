@@ -1,8 +1,8 @@
-// Runs a replica of the metadata quorum and the controller on top of its log: appends records of the controller or of the
-// leader, syncs and replays them, and publishes images and completes decisions when the records are committed.
+// Runs a replica of the metadata quorum and the controller on top of its log: appends records of the controller or of
+// the leader, syncs and replays them, and publishes images and completes decisions when the records are committed.
 //
-// Invariant: `controller.image` is the result of the whole log, committed or not. If the quorum truncates the log, the image is
-// loaded again, since a replay cannot be undone. Loops see only committed images.
+// Invariant: `controller.image` is the result of the whole log, committed or not. If the quorum truncates the log, the
+// image is loaded again, since a replay cannot be undone. Loops see only committed images.
 //
 // Owner: loop 0, which also writes the log. The pool does the syncs, truncations and writes of votes, one at a time.
 // `MetadataDriver+Quorum` carries out the effects of the quorum, `MetadataDriver+Leading` has the duties of the active
@@ -45,14 +45,14 @@ package final class MetadataDriver {
             self.everything = everything
         }
 
-        package mutating func form(_ other: ChangedTopics) {
+        package mutating func formUnion(_ other: ChangedTopics) {
             topics.formUnion(other.topics)
             everything = everything || other.everything
         }
     }
 
     /// An image to publish when the log is committed up to `committedAt`, and the completion of its decision.
-    struct Waiting {
+    struct PendingCommit {
         var committedAt: Offset
         /// When the leader of the quorum appended the records; nil elsewhere, and without records.
         var appendedAt: Instant?
@@ -71,7 +71,7 @@ package final class MetadataDriver {
         var failed: (MetadataFailure) -> Void
         /// Writes the checkpoints of the log directories. Runs on the pool.
         var checkpoint: @Sendable () throws(StorageError) -> Void
-        /// Returns how many replicas this node has files for; nil if that is not known.
+        /// Returns this node's replica capacity under its open-file limit, or nil if unknown.
         var replicaLimit: () -> Int?
 
         package init(
@@ -106,15 +106,15 @@ package final class MetadataDriver {
     /// The requests of clients that an envelope may carry.
     let forwarded: [any ControllerRequest.Type]
     package let callbacks: Callbacks
-    /// The feature levels from formatting, for the first leader.
+    /// The feature levels chosen when storage was formatted. The first leader appends them.
     let bootstrap: [VersionedRecord]
     var controller: Controller
     package var quorum: Quorum
     var sessions: BrokerSessions
     var balancer: Balancer?
-    /// Partitions that clients create and delete, as this controller has counted them.
+    /// The controller mutation quota, charged for partitions that clients create and delete.
     var partitionQuota: ClientQuota<TokenBucket>
-    var waiting: [Waiting] = []
+    var pendingCommits: [PendingCommit] = []
     /// Whether this node has the active controller.
     package var isActive = false
     var failure: StorageError?
@@ -132,12 +132,12 @@ package final class MetadataDriver {
     /// Completions that wait until all loops have applied the metadata below `end`.
     private var awaitingView: [(end: Offset, completion: TimedCompletion<Void>)] = []
 
-    // Of `MetadataDriver+Quorum`
+    // State used by `MetadataDriver+Quorum`
     var jobs: [QuorumJob] = []
-    /// Nesting depth of `carryOut`.
+    /// Nesting depth of `execute`.
     var depth = 0
     var isBusy = false
-    /// The disk is full, and the log says so.
+    /// Whether the disk is full and the warning has been logged.
     var lacksSpace = false
     var unwritten: [RecordBatch] = []
     var replies: [UInt64: (QuorumResponse, RecordsField) -> Void] = [:]
@@ -152,13 +152,13 @@ package final class MetadataDriver {
     /// Runs when the other voters know that this replica has resigned.
     var onResigned: (() -> Void)?
     /// Addresses of nodes from responses.
-    var learned: [NodeId: SocketAddress] = [:]
+    var discoveredAddresses: [NodeId: SocketAddress] = [:]
     /// Address of the last leader that announced itself.
     var announced: (leader: NodeId, address: SocketAddress)?
     /// Controllers that refuse all requests of this node.
     var rejections: [SocketAddress: ControllerRejection] = [:]
     /// Controllers that did not respond to the last request.
-    var silentControllers: Set<SocketAddress> = []
+    var unresponsiveControllers: Set<SocketAddress> = []
 
     package init(
         loop: any EventLoop, environment: Environment, node: NodeConfiguration, loaded: LoadedMetadata,
@@ -181,14 +181,14 @@ package final class MetadataDriver {
         self.incarnation = incarnation
         self.logger = logger
         self.access = access
-        // DescribeConfigs comes in an envelope only for the report of the balance.
+        // DescribeConfigs is forwarded only to fetch the balancer's report.
         self.forwarded = forwarded + [DescribeConfigsRequest.self]
         self.callbacks = callbacks
         sessions = BrokerSessions(
             timeout: .milliseconds(node.int("broker.session.timeout.ms")), local: quorum.local.id)
         partitionQuota = ClientQuota(
             .mutation,
-            QuotaWindow(
+            window: QuotaWindow(
                 count: node.int("controller.quota.window.num"),
                 length: .seconds(Int64(node.int("controller.quota.window.size.seconds")))))
     }
@@ -201,8 +201,8 @@ package final class MetadataDriver {
 
     // MARK: Decisions
 
-    /// Appends the records of a decision; `completion` runs when they are committed, or cannot be. It does not wait until this
-    /// node's broker has applied them: slow log directories here would delay the whole cluster.
+    /// Appends the records of a decision; `completion` runs when they are committed, or cannot be. It does not wait
+    /// until this node's broker has applied them: slow log directories here would delay the whole cluster.
     func submit<Reply: Sendable>(
         _ decide: (inout Controller) -> Decision<Reply>, completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
@@ -214,8 +214,8 @@ package final class MetadataDriver {
         }
     }
 
-    /// Appends records as one batch. Without records, `completion` still waits for all earlier records, on which the reply may
-    /// rely.
+    /// Appends records as one batch. Without records, `completion` still waits for all earlier records, on which the
+    /// reply may rely.
     func append(_ records: [VersionedRecord], completion: @escaping (MetadataFailure?) -> Void) {
         guard isActive else { return completion(.notController) }
         let records = records + controller.guestPolicyRecords(for: records)
@@ -235,17 +235,17 @@ package final class MetadataDriver {
             do {
                 batch = try write(records, isControl: isControl)
             } catch {
-                // A voter that can write must lead.
+                // Resign so that a voter with a working disk can lead.
                 if quorum.voters.voters.count > 1 { loop.runNext { self.resign() } }
                 return completion(.storage(error))
             }
         }
-        waiting.append(
-            Waiting(
+        pendingCommits.append(
+            PendingCommit(
                 committedAt: log.endOffset, appendedAt: batch == nil ? nil : loop.now, image: controller.image,
                 changedTopics: changed, completion: completion))
         if let batch {
-            carryOut(quorum.appended(EntryBatch(batch.header), voters: voters, now: loop.now))
+            execute(quorum.appended(EntryBatch(batch.header), voters: voters, now: loop.now))
         }
         publishCommitted(upTo: quorum.highWatermark)
     }
@@ -305,8 +305,8 @@ package final class MetadataDriver {
         guard failure == nil else { return }
         failure = error
         callbacks.failed(.storage(error))
-        let dropped = waiting
-        waiting = []
+        let dropped = pendingCommits
+        pendingCommits = []
         for entry in dropped { entry.completion?(.storage(error)) }
     }
 
@@ -321,7 +321,8 @@ package final class MetadataDriver {
             case .config(let config) where config.resourceType == ConfigurationResource.Kind.topic.rawValue:
                 if let id = controller.image.topicIds[config.resourceName] { changed.topics.insert(id) }
             case .config(let config) where config.resourceType == ConfigurationResource.Kind.group.rawValue: break
-            case .config(let config) where config.resourceName.isEmpty && TieringConfiguration.isState(config.name): break
+            case .config(let config)
+            where config.resourceName.isEmpty && TieringConfiguration.isInternalState(config.name): break
             case .clearElr(let clear) where !clear.topicName.isEmpty:
                 if let id = controller.image.topicIds[clear.topicName] { changed.topics.insert(id) }
             case .clearElr, .config, .endTransaction, .featureLevel: changed.everything = true
@@ -335,13 +336,13 @@ package final class MetadataDriver {
 
     /// Publishes the newest committed image and completes the committed decisions.
     func publishCommitted(upTo committed: Offset) {
-        let count = waiting.prefix { $0.committedAt <= committed }.count
+        let count = pendingCommits.prefix { $0.committedAt <= committed }.count
         guard count > 0 else { return }
-        let ready = Array(waiting.prefix(count))
-        waiting.removeFirst(count)
+        let ready = Array(pendingCommits.prefix(count))
+        pendingCommits.removeFirst(count)
         var changed = ChangedTopics()
         for entry in ready {
-            changed.form(entry.changedTopics)
+            changed.formUnion(entry.changedTopics)
             if let appendedAt = entry.appendedAt { commitTimes.add(loop.now - appendedAt) }
         }
         let image = ready[count - 1].image
@@ -370,16 +371,17 @@ package final class MetadataDriver {
     /// response.
     private static let viewTimeout: Duration = .seconds(4)
 
-    /// Runs `completion` when all loops have applied the committed metadata, or after `viewTimeout`. So a client that has
-    /// created a topic finds it on this node at once.
+    /// Runs `completion` when all loops have applied the committed metadata, or after `viewTimeout`. So a client that
+    /// has created a topic finds it on this node at once.
     func whenVisible(_ completion: @escaping () -> Void) {
         guard visibleEnd < publishedImage.endOffset else { return completion() }
         awaitingView.removeAll { $0.completion.isFinished }
-        let timed = TimedCompletion(on: loop, by: loop.now + MetadataDriver.viewTimeout, late: (), completion)
+        let timed = TimedCompletion(
+            on: loop, by: loop.now + MetadataDriver.viewTimeout, timeoutValue: (), completion: completion)
         awaitingView.append((publishedImage.endOffset, timed))
     }
 
-    // MARK: End
+    // MARK: Shutdown
 
     /// Stops the timers for no-op records, sessions and snapshots.
     package func stopBackground() {

@@ -1,5 +1,5 @@
-// What every part of a node needs: the environment, the configuration, the identity of the node, its state in the cluster, and
-// the way to the active controller. `ReplicaService` adds the replicas, `Server` the connections.
+// The context shared by all components of a node: environment, configuration, identity, cluster state and the
+// controller client. `ReplicaService` adds the replicas, and `Server` the connections.
 
 package import Authorization
 package import Basics
@@ -11,7 +11,7 @@ package import Peers
 import Synchronization
 package import WireProtocol
 
-/// Any thread may call.
+/// Thread-safe.
 package final class NodeContext: Sendable {
     package let environment: Environment
     package let configuration: NodeConfiguration
@@ -20,7 +20,7 @@ package final class NodeContext: Sendable {
     package let audit: AuditLog
     /// The authorizer; nil for a node without one.
     package let access: NodeAccess?
-    /// TLS and logins of the listeners; nil if all are plain.
+    /// The listeners' TLS and SASL state; nil if all are plaintext.
     package let security: (any ListenerSecurity)?
     private let state = Mutex(State())
 
@@ -37,10 +37,10 @@ package final class NodeContext: Sendable {
         package var kraftVersion: Int16 = 1
         /// -1 until the broker is registered.
         package var brokerEpoch: Int64 = -1
-        /// Until then no controller gives the partitions of this broker to another one, unless it has told this broker.
+        /// Before this time, no controller moves this broker's partitions to another broker without notifying it.
         package var sessionEnd = Instant(nanoseconds: .min)
         package var isStopping = false
-        /// What the cluster does not have yet, since some nodes have an older release or run Apache Kafka.
+        /// Features that are unavailable because some nodes run an older release or Apache Kafka.
         package var featureGaps = FeatureGaps()
     }
 
@@ -63,7 +63,8 @@ package final class NodeContext: Sendable {
     }
 
     /// Returns connections to the other brokers for `loop`.
-    package func makePeers(on loop: any EventLoop, clientId: String, image: @escaping () -> ClusterImage) -> BrokerPeers {
+    package func makePeers(on loop: any EventLoop, clientId: String, image: @escaping () -> ClusterImage) -> BrokerPeers
+    {
         let listener = configuration.interBrokerListener
         return BrokerPeers(
             of: nodeId, on: loop, listener: listener, network: network(of: listener), clientId: clientId, image: image)
@@ -85,24 +86,24 @@ package final class NodeContext: Sendable {
     package var metadata: Confined<MetadataDriver>? { state.withLock { $0.metadata } }
     package var controllerClient: Confined<ControllerClient>? { state.withLock { $0.controllerClient } }
 
-    /// Returns the error for a client that wants to use `feature`; nil if the cluster offers it. While it is not known what some nodes run, the
-    /// client shall try again.
+    /// Returns the client error if `feature` is unavailable, otherwise nil. The error is retriable while node versions
+    /// are still unknown.
     package func error(without feature: ClusterFeature) -> (code: ErrorCode, text: String)? {
         guard let gap = featureGaps[feature] else { return nil }
         return (
             gap.isCertain ? .unsupportedVersion : .coordinatorNotAvailable,
-            "The cluster offers no \(feature.name) until \(gap.end)."
+            "The cluster offers no \(feature.name) until \(gap.enablingCondition)."
         )
     }
 
     package func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
 
     /// Runs `action` inside the controller's loop after each `interval`, until the node stops.
-    package func every(_ interval: Duration, _ action: @escaping () -> Void) {
+    package func every(_ interval: Duration, action: @escaping () -> Void) {
         _ = controllerLoop.schedule(at: controllerLoop.now + interval) {
             guard !self.isStopping else { return }
             action()
-            self.every(interval, action)
+            self.every(interval, action: action)
         }
     }
 }

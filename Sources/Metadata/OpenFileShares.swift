@@ -1,6 +1,6 @@
-// Shares of the files that the system lets the process open. Each partition keeps one file open, for its active segment. Sealed
-// segments have their own share (`SegmentHandles`). Connections may use the rest, except for a reserve for checkpoints, syncs
-// of directories and connections to other nodes.
+// Divides up the process's file descriptor limit. Each partition keeps its active segment open, and sealed segments
+// have their own budget (`SegmentHandles`). Connections may use the rest, minus a reserve for checkpoints, directory
+// syncs and inter-node connections.
 
 package import Environment
 
@@ -10,11 +10,11 @@ extension OpenFiles {
     /// Files that clients must leave to the node.
     private var reserve: Int { min(max(limit / 16, 24), 1024) }
 
-    package var hasRoomForClients: Bool { count < limit - reserve }
-    package var hasRoomForReplicas: Bool { count < limit - reserve - clientShare }
+    package var hasCapacityForClients: Bool { count < limit - reserve }
+    package var hasCapacityForReplicas: Bool { count < limit - reserve - clientShare }
 
-    /// Returns how many replicas the node has files for. `open` of them are open. Sealed segments and clients keep three eighths
-    /// of the files, also while they use fewer.
+    /// Returns the node's replica capacity, including the `open` replicas. Three eighths of the descriptors are always
+    /// reserved for sealed segments and clients.
     package func replicaLimit(open: Int) -> Int {
         min(limit / 8 * 5, open + max(0, limit - count - clientShare - reserve))
     }

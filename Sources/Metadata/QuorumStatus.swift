@@ -1,4 +1,4 @@
-// What a node knows of the metadata quorum, for metrics and health.
+// This node's view of the metadata quorum, for metrics and health checks.
 
 package import Basics
 package import Channel
@@ -16,7 +16,8 @@ package struct QuorumStatus: Sendable {
     package var votedFor: NodeId
     package var endOffset: Offset
     package var highWatermark: Offset
-    /// How old the newest metadata of this node are; zero while it follows the quorum and has applied what is committed.
+    /// How old the newest metadata of this node are; zero while it follows the quorum and has applied what is
+    /// committed.
     package var lag: Duration
     /// How long records of this node waited until they were committed, while it led the quorum.
     package var commitTimes: Histogram
@@ -25,7 +26,7 @@ package struct QuorumStatus: Sendable {
     package var traffic: ChannelTraffic
     /// The time since each other voter has fetched from this node; empty unless it leads the quorum.
     package var voterSilence: [(voter: NodeId, time: Duration)] = []
-    /// Nil unless this node runs the balance.
+    /// Nil unless this node runs the balancer.
     package var balance: BalanceStatus?
 
     /// Whether the node leads the quorum, or gets the metadata from its leader.

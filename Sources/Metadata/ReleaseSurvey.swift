@@ -1,7 +1,9 @@
-// Finds out what the other nodes run, and from that which features the cluster does not have yet (`ClusterFeature`).
+// Detects which software the other nodes run, and therefore which `ClusterFeature`s are not yet available.
 //
-// Registrations tell it of all nodes with a present release. Only a node whose registration has no `martlet.version` is asked, by one
-// connection for each of its processes: Apache Kafka announces an API that older releases of Martlet lack. Owner: the controller's loop.
+// Current releases advertise `martlet.version` in their registration. Other nodes are probed with one connection per
+// incarnation: Apache Kafka advertises an API that older Martlet releases lack.
+//
+// Owner: the controller's loop.
 
 import Basics
 import Channel
@@ -13,12 +15,12 @@ import Log
 import Raft
 import WireProtocol
 
-package final class ReleaseSurvey {
+package final class NodeVersionDetector {
     private static let retryDelay: Duration = .seconds(2)
     private static let responseTimeout: Duration = .seconds(2)
 
-    /// What a process of a node runs. It counts until another process of the node has responded.
-    private struct Answer {
+    /// The software detected for a node's incarnation. Used until a newer incarnation responds.
+    private struct ProbeResult {
         var incarnation: Uuid?
         var software: UnversionedSoftware
     }
@@ -26,10 +28,10 @@ package final class ReleaseSurvey {
     private let node: NodeContext
     private let driver: MetadataDriver
     private var image: ClusterImage
-    private var answers: [NodeId: Answer] = [:]
-    private var questions: [NodeId: Channel] = [:]
+    private var probeResults: [NodeId: ProbeResult] = [:]
+    private var activeProbes: [NodeId: Channel] = [:]
     private var gaps = FeatureGaps()
-    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.ask() }
+    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.probeNodes() }
 
     package init(_ node: NodeContext, driver: MetadataDriver) {
         self.node = node
@@ -42,21 +44,28 @@ package final class ReleaseSurvey {
     /// All loops have applied `image`.
     package func apply(_ image: ClusterImage) {
         self.image = image
-        ask()
+        probeNodes()
         update()
     }
 
-    // MARK: Questions
+    // MARK: Probes
 
-    private func incarnation(of id: NodeId) -> Uuid? { image.brokers[id]?.incarnation ?? image.controllers[id]?.incarnationId }
+    private func incarnation(of id: NodeId) -> Uuid? {
+        image.brokers[id]?.incarnation ?? image.controllers[id]?.incarnationId
+    }
 
     /// Asks the nodes that have not responded yet.
-    private func ask() {
+    private func probeNodes() {
         guard !driver.isClosed, !node.isStopping else { return }
-        let unversioned = image.registeredNodes(voters: voters).filter { $0 != node.nodeId && image.martletVersion(of: $0) == nil }
-        answers = answers.filter { unversioned.contains($0.key) }
-        for id in unversioned where questions[id] == nil {
-            if let answer = answers[id], answer.incarnation == incarnation(of: id), answer.software != .unreachable { continue }
+        let unversioned = image.registeredNodes(voters: voters).filter {
+            $0 != node.nodeId && image.martletVersion(of: $0) == nil
+        }
+        probeResults = probeResults.filter { unversioned.contains($0.key) }
+        for id in unversioned where activeProbes[id] == nil {
+            if let answer = probeResults[id], answer.incarnation == incarnation(of: id), answer.software != .unreachable
+            {
+                continue
+            }
             connect(to: id)
         }
     }
@@ -64,31 +73,40 @@ package final class ReleaseSurvey {
     private func connect(to id: NodeId) {
         let listener = node.configuration.interBrokerListener
         let endpoint = image.brokers[id]?.endpoint(listener).map { SocketAddress(host: $0.host, port: $0.port) }
-        let asked = incarnation(of: id)
-        guard let address = endpoint ?? driver.controllerAddress(id) else { return recordFailure(id, asked) }
+        let probedIncarnation = incarnation(of: id)
+        guard let address = endpoint ?? driver.controllerAddress(id) else {
+            return recordFailure(id, probedIncarnation: probedIncarnation)
+        }
         var settings = ChannelSettings()
         settings.clientId = "node-\(node.nodeId)"
         settings.setupTimeout = Self.responseTimeout
         let name = endpoint == nil ? node.configuration.controllerListenerNames.first ?? "" : listener
         let channel = Channel(address, on: driver.loop, network: node.network(of: name), settings: settings)
-        questions[id] = channel
+        activeProbes[id] = channel
         channel.onReady = { [weak self, weak channel] in
             guard let self, let announced = channel?.announced else { return }
             let isKafka = announced[.alterClientQuotas] != nil
-            self.answers[id] = Answer(incarnation: asked, software: isKafka ? .kafka : .olderMartlet)
+            self.probeResults[id] = ProbeResult(
+                incarnation: probedIncarnation, software: isKafka ? .kafka : .olderMartlet)
             channel?.close()
         }
         channel.onClose = { [weak self] _ in
             guard let self else { return }
-            self.questions[id] = nil
-            if self.answers[id]?.incarnation == asked { self.update() } else { self.recordFailure(id, asked) }
+            self.activeProbes[id] = nil
+            if self.probeResults[id]?.incarnation == probedIncarnation {
+                self.update()
+            } else {
+                self.recordFailure(id, probedIncarnation: probedIncarnation)
+            }
         }
         channel.open()
     }
 
-    /// The node is asked again. What a former process of it said counts until then.
-    private func recordFailure(_ id: NodeId, _ asked: Uuid?) {
-        if answers[id] == nil { answers[id] = Answer(incarnation: asked, software: .unreachable) }
+    /// Schedules another probe. Any result from an earlier incarnation stays in effect meanwhile.
+    private func recordFailure(_ id: NodeId, probedIncarnation: Uuid?) {
+        if probeResults[id] == nil {
+            probeResults[id] = ProbeResult(incarnation: probedIncarnation, software: .unreachable)
+        }
         update()
         timer.set(driver.loop.now + Self.retryDelay)
     }
@@ -96,7 +114,7 @@ package final class ReleaseSurvey {
     // MARK: Results
 
     private func update() {
-        let found = FeatureGaps(image, voters: voters, local: node.nodeId, software: answers.mapValues(\.software))
+        let found = FeatureGaps(image, voters: voters, local: node.nodeId, software: probeResults.mapValues(\.software))
         guard found != gaps else { return }
         report(found)
         gaps = found
@@ -106,12 +124,15 @@ package final class ReleaseSurvey {
 
     private func report(_ found: FeatureGaps) {
         for feature in ClusterFeature.allCases {
-            let (before, now) = (gaps[feature], found[feature])
+            let before = gaps[feature]
+            let now = found[feature]
             if let now, now.isCertain, now.unknown.isEmpty, now != before {
                 node.logger.warning(
-                    "metadata", "the cluster does not offer a feature yet", [("feature", feature.name), ("until", now.end)])
+                    "metadata", message: "the cluster does not offer a feature yet",
+                    fields: [("feature", feature.name), ("until", now.enablingCondition)])
             } else if now == nil, before?.isCertain ?? false {
-                node.logger.info("metadata", "the cluster offers a feature now", [("feature", feature.name)])
+                node.logger.info(
+                    "metadata", message: "the cluster offers a feature now", fields: [("feature", feature.name)])
             }
         }
     }

@@ -11,7 +11,7 @@ package enum StartFailure: Error, Sendable, CustomStringConvertible {
     /// `stop` was called during the start.
     case stopped
     /// A log directory has failed without which the node cannot run.
-    case folderFailed(String, StorageError)
+    case directoryFailed(String, StorageError)
 
     package static func metadata(_ failure: MetadataFailure) -> StartFailure { .metadata("\(failure)") }
 
@@ -24,7 +24,7 @@ package enum StartFailure: Error, Sendable, CustomStringConvertible {
         case .refused(let reason): reason
         case .metadata(let reason): "the metadata log failed: \(reason)"
         case .stopped: "stopped before it could serve clients"
-        case .folderFailed(let path, let reason):
+        case .directoryFailed(let path, let reason):
             "the log directory \(path) has failed, and the node cannot run without it: \(reason)"
         }
     }

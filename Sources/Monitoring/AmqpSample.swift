@@ -1,7 +1,7 @@
-// What a broker tells the metrics of AMQP: what its clients have done, and the queues that it leads.
+// A snapshot of a broker's AMQP metrics: client activity and the queues that the broker leads.
 
 package struct AmqpSample: Hashable, Sendable {
-    /// What is counted since the start of the node. The raw values are parts of the names of metrics.
+    /// Events counted since startup. The raw values appear in metric names.
     package enum Event: String, CaseIterable, Sendable {
         case received, routed, confirmed, redelivered, acknowledged
         case receivedForConfirm = "received_confirm"
@@ -24,7 +24,9 @@ package struct AmqpSample: Hashable, Sendable {
         case queueCreated = "queues_created"
         case queueDeleted = "queues_deleted"
 
-        package var isOfMessages: Bool { !["connections_", "channels_", "queues_"].contains(where: rawValue.hasPrefix) }
+        package var isMessageEvent: Bool {
+            !["connections_", "channels_", "queues_"].contains(where: rawValue.hasPrefix)
+        }
     }
 
     package struct Queue: Hashable, Sendable {
@@ -35,10 +37,13 @@ package struct AmqpSample: Hashable, Sendable {
         package var consumers = 0
         package var deadLetters = 0
 
-        package init(host: String, name: String) { (self.host, self.name) = (host, name) }
+        package init(host: String, name: String) {
+            self.host = host
+            self.name = name
+        }
     }
 
-    /// The upper bounds of the sizes of bodies that `sizes` counts, as RabbitMQ has them.
+    /// Upper bounds of the body size histogram `sizes`, matching RabbitMQ's.
     package static let sizeBounds = [100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000]
 
     package var events: [Event: Int] = [:]
@@ -52,28 +57,28 @@ package struct AmqpSample: Hashable, Sendable {
     package var publishers = 0
     package var queues: [Queue] = []
     package var stalls: [QueueStall] = []
-    package var lacksMemory = false
-    package var lacksDisk = false
+    package var hasMemoryAlarm = false
+    package var hasDiskAlarm = false
 
     package init() {}
 
     subscript(events: Event...) -> Int { events.reduce(0) { $0 + (self.events[$1] ?? 0) } }
 
-    /// Queues with series of their own. Clients name queues, so that the number has a limit.
-    private static let namedMax = 1000
+    /// The maximum number of queues with their own series. Bounds label cardinality, since clients choose queue names.
+    private static let maxLabeledQueues = 1000
 
-    /// A value for each of the longest queues, and one without a name for all others together.
+    /// One value for each of the longest queues, plus an unnamed total for the rest.
     func perQueue(_ value: (Queue) -> Int) -> [LabeledValue<Int>] {
         let sorted = queues.sorted {
             ($1.ready + $1.unacknowledged, $0.host, $0.name) < ($0.ready + $0.unacknowledged, $1.host, $1.name)
         }
-        let others = sorted.dropFirst(AmqpSample.namedMax)
-        return sorted.prefix(AmqpSample.namedMax).map { LabeledValue($0.host, $0.name, value: value($0)) }
+        let others = sorted.dropFirst(AmqpSample.maxLabeledQueues)
+        return sorted.prefix(AmqpSample.maxLabeledQueues).map { LabeledValue($0.host, $0.name, value: value($0)) }
             + (others.isEmpty ? [] : [LabeledValue("", "", value: others.reduce(0) { $0 + value($1) })])
     }
 }
 
 extension NodeSample {
-    /// Nil on a node that has had nothing to do with AMQP.
+    /// Nil if the node has had no AMQP activity.
     var amqp: AmqpSample? { loops.lazy.compactMap(\.shares.amqp).first }
 }

@@ -1,9 +1,8 @@
-// The metrics of a node under the names that dashboards for Apache Kafka ask for: those of the Prometheus exporters that Strimzi
-// uses, for the node itself and for the groups and topics of its cluster. Metrics whose names end with `_percent` are ratios from
-// 0 to 1.
+// Node, group and topic metrics under the names used by Strimzi's Prometheus exporters, so that Kafka dashboards work
+// unchanged. Metrics ending in `_percent` are ratios from 0 to 1.
 //
-// A node reports the partitions that it leads, the active controller reports the topics, and a coordinator reports its groups. So
-// the sum over all nodes has each once.
+// Leaders report their partitions, the active controller reports topics, and coordinators report their groups, so
+// summing across nodes counts each once.
 
 import Basics
 import ClusterImage
@@ -15,15 +14,15 @@ import Replicas
 import Replication
 
 package enum KafkaMetricTable {
-    /// Series of one metric that have a partition as their label.
-    private static let partitionsMax = 10_000
+    /// The maximum number of per-partition series per metric.
+    private static let maxPartitions = 10_000
 
     private static let all = [traffic, server, log, controller, quorum, topics, groups, bucket, process].flatMap(\.self)
 
     package static func families(_ sample: NodeSample) -> [MetricFamily] {
         var sample = sample
         sample.partitions.addLabels()
-        return MetricTable.families(all, sample)
+        return MetricTable.families(all, sample: sample)
     }
 
     private static let process = MetricTable.process.filter { $0.name.hasPrefix("process_") }
@@ -31,13 +30,17 @@ package enum KafkaMetricTable {
     // MARK: Traffic
 
     private static let traffic: [Metric] = [
-        topic("bytesin", "Bytes of records from producers.") { $0.receivedBytes },
-        topic("bytesout", "Bytes of records that consumers have fetched.") { $0.sentBytes },
-        topic("messagesin", "Records from producers.") { $0.receivedRecords },
-        topic("totalproducerequests", "Partitions in requests of producers.") { $0.appends },
-        topic("failedproducerequests", "Partitions in requests of producers that got an error.") { $0.failedAppends },
-        topic("totalfetchrequests", "Partitions in requests of consumers.") { $0.fetches },
-        topic("failedfetchrequests", "Partitions in requests of consumers that got an error.") { $0.failedFetches },
+        topic("bytesin", help: "Bytes of records from producers.") { $0.receivedBytes },
+        topic("bytesout", help: "Bytes of records that consumers have fetched.") { $0.sentBytes },
+        topic("messagesin", help: "Records from producers.") { $0.receivedRecords },
+        topic("totalproducerequests", help: "Partitions in requests of producers.") { $0.appends },
+        topic("failedproducerequests", help: "Partitions in requests of producers that got an error.") {
+            $0.failedAppends
+        },
+        topic("totalfetchrequests", help: "Partitions in requests of consumers.") { $0.fetches },
+        topic("failedfetchrequests", help: "Partitions in requests of consumers that got an error.") {
+            $0.failedFetches
+        },
         .counter("kafka_network_requestmetrics_requests_total", by: "request", help: "Requests by API.") { sample in
             sample.requests.map { LabeledValue($0.name, value: $0.count) }
         },
@@ -52,7 +55,8 @@ package enum KafkaMetricTable {
                 }
             }
         },
-        .counter("kafka_network_requestmetrics_totaltimems_count", by: "request", help: "Requests with a response.") { sample in
+        .counter("kafka_network_requestmetrics_totaltimems_count", by: "request", help: "Requests with a response.") {
+            sample in
             timed.map { LabeledValue($0.name, value: sample.counters.times.histogram($0.kind).count) }
         },
     ]
@@ -62,7 +66,7 @@ package enum KafkaMetricTable {
     ]
 
     private static func topic(
-        _ name: String, _ help: String, _ read: @escaping @Sendable (TopicTraffic.Counts) -> Int
+        _ name: String, help: String, read: @escaping @Sendable (TopicTraffic.Counts) -> Int
     ) -> Metric {
         .counter("kafka_server_brokertopicmetrics_\(name)_total", by: "topic", help: help) { sample in
             sample.traffic.map { LabeledValue($0.topic, value: read($0.counts)) }
@@ -72,73 +76,104 @@ package enum KafkaMetricTable {
     // MARK: The node
 
     private static let server: [Metric] = [
-        .gauge("kafka_server_replicamanager_partitioncount", "Replicas on this node.") { $0.partitions.all.count },
-        .gauge("kafka_server_replicamanager_leadercount", "Replicas on this node that lead.") { $0.partitions.ledCount },
-        .gauge("kafka_server_replicamanager_underreplicatedpartitions", "Led partitions with replicas out of sync.") {
+        .gauge("kafka_server_replicamanager_partitioncount", help: "Replicas on this node.") {
+            $0.partitions.all.count
+        },
+        .gauge("kafka_server_replicamanager_leadercount", help: "Replicas on this node that lead.") {
+            $0.partitions.leaderCount
+        },
+        .gauge(
+            "kafka_server_replicamanager_underreplicatedpartitions", help: "Led partitions with replicas out of sync."
+        ) {
             $0.partitions.underReplicatedCount
         },
-        .gauge("kafka_server_replicamanager_underminisrpartitioncount", "Led partitions with too few replicas in sync.") {
+        .gauge(
+            "kafka_server_replicamanager_underminisrpartitioncount",
+            help: "Led partitions with too few replicas in sync."
+        ) {
             $0.partitions.underMinimumCount
         },
-        .gauge("kafka_server_replicamanager_atminisrpartitioncount", "Led partitions with just enough replicas in sync.") {
+        .gauge(
+            "kafka_server_replicamanager_atminisrpartitioncount",
+            help: "Led partitions with just enough replicas in sync."
+        ) {
             $0.partitions.atMinimumCount
         },
-        .counter("kafka_server_replicamanager_isrshrinks_total", "Replicas that left an in-sync set.") {
+        .counter("kafka_server_replicamanager_isrshrinks_total", help: "Replicas that left an in-sync set.") {
             $0.replicas.inSyncChanges.shrinkCount
         },
-        .counter("kafka_server_replicamanager_isrexpands_total", "Replicas that joined an in-sync set.") {
+        .counter("kafka_server_replicamanager_isrexpands_total", help: "Replicas that joined an in-sync set.") {
             $0.replicas.inSyncChanges.expansionCount
         },
-        .gauge("kafka_server_replicafetchermanager_maxlag", "Records that the slowest follower lacks.") {
-            $0.partitions.followerLagMax
+        .gauge("kafka_server_replicafetchermanager_maxlag", help: "Records that the slowest follower lacks.") {
+            $0.partitions.maxFollowerLag
         },
-        .gauge("kafka_server_socket_server_metrics_connection_count", by: "listener", help: "Open connections.") { sample in
+        .gauge("kafka_server_socket_server_metrics_connection_count", by: "listener", help: "Open connections.") {
+            sample in
             sample.connections.map { LabeledValue($0.key, value: $0.value) }
         },
-        .gauge("kafka_network_socketserver_networkprocessoravgidle_percent", "Idle part of the event loops' time.") {
+        .gauge(
+            "kafka_network_socketserver_networkprocessoravgidle_percent", help: "Idle part of the event loops' time."
+        ) {
             $0.recent.idleRatio
         },
         .gauge(
             "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
-            "Idle part of the event loops' time: they handle requests, too."
+            help: "Idle part of the event loops' time: they handle requests, too."
         ) {
             $0.recent.idleRatio
         },
-        .gauge("kafka_server_kafkaserver_linux_disk_read_bytes", "Bytes that the process read from disks.") {
+        .gauge("kafka_server_kafkaserver_linux_disk_read_bytes", help: "Bytes that the process read from disks.") {
             $0.usage?.diskReadBytes
         },
-        .gauge("kafka_server_kafkaserver_linux_disk_write_bytes", "Bytes that the process wrote to disks.") {
+        .gauge("kafka_server_kafkaserver_linux_disk_write_bytes", help: "Bytes that the process wrote to disks.") {
             $0.usage?.diskWrittenBytes
         },
     ]
 
     private static let log: [Metric] = [
-        .gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed.") { sample in
-            sample.replicas.local.folders.count { $0.health.isOffline }
+        .gauge("kafka_log_logmanager_offlinelogdirectorycount", help: "Log directories that have failed.") { sample in
+            sample.replicas.local.directories.count { $0.health.isOffline }
         },
-        .gauge("kafka_server_replicamanager_partitionswithlatetransactionscount", "Partitions with an overdue transaction.") {
+        .gauge(
+            "kafka_server_replicamanager_partitionswithlatetransactionscount",
+            help: "Partitions with an overdue transaction."
+        ) {
             $0.partitions.lateTransactionCount
         },
-        each("kafka_log_log_size", "Bytes of the log.") { $0.size },
-        led("kafka_cluster_partition_replicascount", "Replicas of the partition.") { $1.replicaCount },
-        led("kafka_cluster_partition_underminisr", "1 with too few replicas in sync.") { $1.isUnderMinimum ? 1 : 0 },
-        led("kafka_cluster_partition_atminisr", "1 with just enough replicas in sync.") { $1.isAtMinimum ? 1 : 0 },
+        replicaGauge("kafka_log_log_size", help: "Bytes of the log.") { $0.size },
+        leaderGauge("kafka_cluster_partition_replicascount", help: "Replicas of the partition.") { $1.replicaCount },
+        leaderGauge("kafka_cluster_partition_underminisr", help: "1 with too few replicas in sync.") {
+            $1.isUnderMinimum ? 1 : 0
+        },
+        leaderGauge("kafka_cluster_partition_atminisr", help: "1 with just enough replicas in sync.") {
+            $1.isAtMinimum ? 1 : 0
+        },
     ]
 
     private static let controller: [Metric] = [
-        .gauge("kafka_controller_kafkacontroller_activecontrollercount", "1 on the active controller.") {
+        .gauge("kafka_controller_kafkacontroller_activecontrollercount", help: "1 on the active controller.") {
             $0.node.isActiveController
         },
-        .gauge("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader, on the active controller.")
-        {
+        .gauge(
+            "kafka_controller_kafkacontroller_offlinepartitionscount",
+            help: "Partitions without a leader, on the active controller."
+        ) {
             $0.node.isActiveController ? $0.cluster.partitionsWithoutLeader : 0
         },
-        .gauge("kafka_controller_kafkacontroller_activebrokercount", "Brokers that serve.") { $0.cluster.brokers["active"] },
-        .gauge("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.") { $0.cluster.brokers["fenced"] },
-        .gauge("kafka_controller_kafkacontroller_lastappliedrecordlagms", "Age of the metadata in milliseconds.") {
+        .gauge("kafka_controller_kafkacontroller_activebrokercount", help: "Brokers that serve.") {
+            $0.cluster.brokers["active"]
+        },
+        .gauge("kafka_controller_kafkacontroller_fencedbrokercount", help: "Brokers that are fenced.") {
+            $0.cluster.brokers["fenced"]
+        },
+        .gauge("kafka_controller_kafkacontroller_lastappliedrecordlagms", help: "Age of the metadata in milliseconds.")
+        {
             $0.quorum.map { Int($0.lag.wholeMilliseconds) }
         },
-        .counter("kafka_controller_controllerstats_uncleanleaderelections_total", "Elections of replicas out of sync.") {
+        .counter(
+            "kafka_controller_controllerstats_uncleanleaderelections_total", help: "Elections of replicas out of sync."
+        ) {
             $0.quorum?.uncleanElections
         },
     ]
@@ -146,15 +181,19 @@ package enum KafkaMetricTable {
     // MARK: Partitions
 
     /// A value for each replica on the node.
-    private static func each(_ name: String, _ help: String, _ read: @escaping @Sendable (PartitionSample) -> Int) -> Metric {
-        .partitionGauge(name, help, max: partitionsMax, read)
+    private static func replicaGauge(_ name: String, help: String, read: @escaping @Sendable (PartitionSample) -> Int)
+        -> Metric
+    {
+        .partitionGauge(name, help: help, max: maxPartitions, read: read)
     }
 
     /// A value for each partition that the node leads.
-    private static func led(
-        _ name: String, _ help: String, _ read: @escaping @Sendable (PartitionSample, PartitionSample.Leadership) -> Int
+    private static func leaderGauge(
+        _ name: String, help: String, read: @escaping @Sendable (PartitionSample, PartitionSample.Leadership) -> Int
     ) -> Metric {
-        .partitionGauge(name, help, max: partitionsMax) { partition in partition.leadership.map { read(partition, $0) } }
+        .partitionGauge(name, help: help, max: maxPartitions) { partition in
+            partition.leadership.map { read(partition, $0) }
+        }
     }
 
     private static let topics: [Metric] = [
@@ -168,17 +207,23 @@ package enum KafkaMetricTable {
         .gauge("kafka_topic_partitions", by: "topic", help: "Partitions of the topic, on the active controller.") {
             sample -> [LabeledValue<Int>] in
             guard sample.node.isActiveController else { return [] }
-            return sample.replicas.image.topics.values.sorted { $0.name < $1.name }.prefix(partitionsMax)
+            return sample.replicas.image.topics.values.sorted { $0.name < $1.name }.prefix(maxPartitions)
                 .map { LabeledValue($0.name, value: $0.partitions.count) }
         },
-        led("kafka_topic_partition_current_offset", "High watermark.") { partition, _ in
+        leaderGauge("kafka_topic_partition_current_offset", help: "High watermark.") { partition, _ in
             Int(partition.highWatermark.rawValue)
         },
-        led("kafka_topic_partition_oldest_offset", "Log start offset.") { partition, _ in Int(partition.startOffset.rawValue) },
-        led("kafka_topic_partition_replicas", "Replicas of the partition.") { $1.replicaCount },
-        led("kafka_topic_partition_in_sync_replica", "Replicas in sync.") { $1.inSyncCount },
-        led("kafka_topic_partition_under_replicated_partition", "1 with replicas out of sync.") { $1.isUnderReplicated ? 1 : 0 },
-        led("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads.") { $1.isPreferred ? 1 : 0 },
+        leaderGauge("kafka_topic_partition_oldest_offset", help: "Log start offset.") { partition, _ in
+            Int(partition.startOffset.rawValue)
+        },
+        leaderGauge("kafka_topic_partition_replicas", help: "Replicas of the partition.") { $1.replicaCount },
+        leaderGauge("kafka_topic_partition_in_sync_replica", help: "Replicas in sync.") { $1.inSyncCount },
+        leaderGauge("kafka_topic_partition_under_replicated_partition", help: "1 with replicas out of sync.") {
+            $1.isUnderReplicated ? 1 : 0
+        },
+        leaderGauge("kafka_topic_partition_leader_is_preferred", help: "1 if the first replica leads.") {
+            $1.isPreferred ? 1 : 0
+        },
     ]
 
     private static let groups: [Metric] = [
@@ -188,14 +233,18 @@ package enum KafkaMetricTable {
         ) { sample in
             sample.lags.compactMap { lag in
                 lag.committed.map { offset in
-                    LabeledValue(lag.group, lag.partition.topic, "\(lag.partition.partition)", value: Int(offset.rawValue))
+                    LabeledValue(
+                        lag.group, lag.partition.topic, "\(lag.partition.partition)", value: Int(offset.rawValue))
                 }
             }
         },
         .gauge(
-            "kafka_consumergroup_lag", by: "consumergroup", "topic", "partition", help: "Records that the group has not committed."
+            "kafka_consumergroup_lag", by: "consumergroup", "topic", "partition",
+            help: "Records that the group has not committed."
         ) { sample in
-            sample.lags.map { LabeledValue($0.group, $0.partition.topic, "\($0.partition.partition)", value: $0.records) }
+            sample.lags.map {
+                LabeledValue($0.group, $0.partition.topic, "\($0.partition.partition)", value: $0.records)
+            }
         },
     ]
 }

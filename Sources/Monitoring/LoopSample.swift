@@ -1,15 +1,15 @@
-// What an event loop counts, and its load. Plain values: only the loop changes them, and gives others a copy.
+// Per-event-loop counters and load. Only the owning loop mutates them; other threads receive copies.
 
 package import Groups
 package import WireProtocol
 
 /// Events since the start of the node.
 package struct LoopCounters: Sendable {
-    /// Requests by the number of their API.
+    /// Request counts indexed by API key.
     package private(set) var requests = [Int](repeating: 0, count: 128)
     package var bytesIn = 0
     package var connectionsAccepted = 0
-    /// Connections that waited to be read or closed, since they came too fast.
+    /// Connections delayed by the connection creation rate limit.
     package var delayedConnections = 0
     /// Connections that were closed at once, by the limit that they exceeded.
     package var refusedConnections: [String: Int] = [:]
@@ -20,25 +20,27 @@ package struct LoopCounters: Sendable {
     package var busyNanoseconds: Int64 = 0
     /// Bytes of records that followers have fetched.
     package var replicatedBytes = 0
-    /// Logins of clients, by listener, mechanism and result.
-    package private(set) var logins: [LoginKind: Int] = [:]
-    /// Logins that ended, by listener.
-    package private(set) var sessionsEnded: [String: Int] = [:]
+    /// Authentication attempts by listener, mechanism and result.
+    package private(set) var authentications: [AuthenticationLabels: Int] = [:]
+    /// Expired authentication sessions by listener.
+    package private(set) var expiredSessions: [String: Int] = [:]
     /// Errors in responses by API and code.
     package private(set) var errors: [ApiError: Int] = [:]
 
     package init() {}
 
-    package mutating func count(_ code: ErrorCode, of key: ApiKey) { errors[ApiError(api: key, code: code), default: 0] += 1 }
+    package mutating func count(_ code: ErrorCode, of key: ApiKey) {
+        errors[ApiError(api: key, code: code), default: 0] += 1
+    }
 
     package mutating func throttled(_ key: ApiKey, for delay: Duration) {
         let former = throttled[key] ?? (0, .zero)
         throttled[key] = (former.count + 1, former.time + delay)
     }
 
-    package mutating func count(_ login: LoginKind) { logins[login, default: 0] += 1 }
+    package mutating func count(_ login: AuthenticationLabels) { authentications[login, default: 0] += 1 }
 
-    package mutating func countSessionEnd(at listener: String) { sessionsEnded[listener, default: 0] += 1 }
+    package mutating func countSessionEnd(at listener: String) { expiredSessions[listener, default: 0] += 1 }
 
     package mutating func count(_ key: ApiKey) {
         guard Int(key.rawValue) < requests.count else { return }
@@ -55,14 +57,14 @@ package struct LoopCounters: Sendable {
         busyNanoseconds += other.busyNanoseconds
         replicatedBytes += other.replicatedBytes
         errors.merge(other.errors, uniquingKeysWith: +)
-        logins.merge(other.logins, uniquingKeysWith: +)
-        sessionsEnded.merge(other.sessionsEnded, uniquingKeysWith: +)
+        authentications.merge(other.authentications, uniquingKeysWith: +)
+        expiredSessions.merge(other.expiredSessions, uniquingKeysWith: +)
         refusedConnections.merge(other.refusedConnections, uniquingKeysWith: +)
     }
 }
 
-/// Logins that count together. There are as many as the configuration has listeners and mechanisms.
-package struct LoginKind: Hashable, Sendable {
+/// The labels of an authentication counter. Cardinality is bounded by the configured listeners and mechanisms.
+package struct AuthenticationLabels: Hashable, Sendable {
     package var listener: String
     /// `other` for those that the listener does not offer.
     package var mechanism: String
@@ -81,13 +83,13 @@ package struct ApiError: Hashable, Sendable {
     package var code: ErrorCode
 }
 
-/// One event loop at one moment.
+/// A snapshot of one event loop.
 package struct LoopSample: Sendable {
     package var index: Int
     package var counters: LoopCounters
     /// Open connections by listener.
     package var connections: [String: Int]
-    /// Bytes of requests without a response.
+    /// Bytes of in-flight requests.
     package var requestBytes: Int
     /// The groups of each coordinator of the loop.
     package var groups: [GroupSample]

@@ -1,4 +1,5 @@
-// A metric: its name, its meaning, and how its values follow from the state of a node. `MetricTable` has all of them.
+// A metric definition: its name, its help text and a function that reads its values from a `NodeSample`. See
+// `MetricTable`.
 
 import Basics
 
@@ -13,61 +14,68 @@ package struct Metric: Sendable {
     package let help: String
     let read: @Sendable (NodeSample) -> [MetricSample]
 
-    private init(_ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (NodeSample) -> [MetricSample]) {
+    private init(_ name: String, kind: Kind, help: String, read: @escaping @Sendable (NodeSample) -> [MetricSample]) {
         self.name = name
         self.kind = kind
         self.help = help
         self.read = read
     }
 
-    /// A value that only rises until the process ends. Its name ends with `_total`.
+    /// A monotonic counter. Its name ends in `_total`.
     static func counter<Value: MetricValue>(
-        _ name: String, _ help: String, _ read: @escaping @Sendable (NodeSample) -> Value?
+        _ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Value?
     ) -> Metric {
-        Metric(name, .counter, help) { MetricSample.single(read($0)) }
+        Metric(name, kind: .counter, help: help) { MetricSample.single(read($0)) }
     }
 
     static func counter<Value: MetricValue>(
-        _ name: String, by labels: String..., help: String, _ read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
+        _ name: String, by labels: String..., help: String,
+        read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
     ) -> Metric {
-        Metric(name, .counter, help) { sample in read(sample).map { $0.sample(labels) } }
+        Metric(name, kind: .counter, help: help) { sample in read(sample).map { $0.sample(labels) } }
     }
 
-    /// A value that rises and falls. One that is nil is left out.
+    /// A gauge. Nil values are omitted.
     static func gauge<Value: MetricValue>(
-        _ name: String, _ help: String, _ read: @escaping @Sendable (NodeSample) -> Value?
+        _ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Value?
     ) -> Metric {
-        Metric(name, .gauge, help) { MetricSample.single(read($0)) }
+        Metric(name, kind: .gauge, help: help) { MetricSample.single(read($0)) }
     }
 
     static func gauge<Value: MetricValue>(
-        _ name: String, by labels: String..., help: String, _ read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
+        _ name: String, by labels: String..., help: String,
+        read: @escaping @Sendable (NodeSample) -> [LabeledValue<Value>]
     ) -> Metric {
-        Metric(name, .gauge, help) { sample in read(sample).map { $0.sample(labels) } }
+        Metric(name, kind: .gauge, help: help) { sample in read(sample).map { $0.sample(labels) } }
     }
 
     /// A value for each of the first `max` partitions that have one.
     static func partitionGauge(
-        _ name: String, _ help: String, max: Int, _ read: @escaping @Sendable (PartitionSample) -> Int?
+        _ name: String, help: String, max: Int, read: @escaping @Sendable (PartitionSample) -> Int?
     ) -> Metric {
-        Metric(name, .gauge, help) { sample in
+        Metric(name, kind: .gauge, help: help) { sample in
             var samples: [MetricSample] = []
             samples.reserveCapacity(min(max, sample.partitions.all.count))
             for partition in sample.partitions.all where samples.count < max {
-                if let value = read(partition) { samples.append(MetricSample(labels: partition.labels, value: value.metricText)) }
+                if let value = read(partition) {
+                    samples.append(MetricSample(labels: partition.labels, value: value.metricText))
+                }
             }
             return samples
         }
     }
 
     static func histogram(
-        _ name: String, by labels: String..., help: String, _ read: @escaping @Sendable (NodeSample) -> [LabeledHistogram]
+        _ name: String, by labels: String..., help: String, read: @escaping @Sendable (NodeSample) -> [LabeledHistogram]
     ) -> Metric {
-        Metric(name, .histogram, help) { sample in read(sample).flatMap { $0.samples(labels) } }
+        Metric(name, kind: .histogram, help: help) { sample in read(sample).flatMap { $0.samples(labels) } }
     }
 
-    static func histogram(_ name: String, _ help: String, _ read: @escaping @Sendable (NodeSample) -> Histogram?) -> Metric {
-        Metric(name, .histogram, help) { sample in read(sample).map { LabeledHistogram(value: $0).samples([]) } ?? [] }
+    static func histogram(_ name: String, help: String, read: @escaping @Sendable (NodeSample) -> Histogram?) -> Metric
+    {
+        Metric(name, kind: .histogram, help: help) { sample in
+            read(sample).map { LabeledHistogram(value: $0).samples([]) } ?? []
+        }
     }
 }
 
@@ -82,7 +90,7 @@ struct LabeledHistogram {
     }
 
     fileprivate func samples(_ names: [String]) -> [MetricSample] {
-        let text = MetricSample.text(names, labels)
+        let text = MetricSample.text(names, values: labels)
         let prefix = text.isEmpty ? "" : text + ","
         var samples: [MetricSample] = []
         var count = 0
@@ -107,13 +115,13 @@ struct LabeledValue<Value: MetricValue> {
     }
 
     fileprivate func sample(_ names: [String]) -> MetricSample {
-        MetricSample(labels: MetricSample.text(names, labels), value: value.metricText)
+        MetricSample(labels: MetricSample.text(names, values: labels), value: value.metricText)
     }
 }
 
 /// One line of a metric.
 package struct MetricSample: Sendable {
-    /// What follows the name of the metric, as in `_bucket`.
+    /// The metric name suffix, such as `_bucket`.
     package var suffix: String
     /// The labels as in `topic="orders",partition="0"`, escaped.
     package var labels: String
@@ -129,7 +137,7 @@ package struct MetricSample: Sendable {
         value.map { [MetricSample(value: $0.metricText)] } ?? []
     }
 
-    package static func text(_ names: [String], _ values: [String]) -> String {
+    package static func text(_ names: [String], values: [String]) -> String {
         var text = ""
         for (name, value) in zip(names, values) {
             if !text.isEmpty { text += "," }
@@ -138,9 +146,10 @@ package struct MetricSample: Sendable {
         return text
     }
 
-    /// Escapes single scalars: Swift takes a quotation mark and an accent behind it for another character.
+    /// Escapes scalar by scalar, because a quote followed by a combining mark is a different `Character`.
     private static func escaped(_ value: String) -> String {
-        guard value.utf8.contains(where: { [UInt8(ascii: "\\"), UInt8(ascii: "\""), UInt8(ascii: "\n")].contains($0) }) else {
+        guard value.utf8.contains(where: { [UInt8(ascii: "\\"), UInt8(ascii: "\""), UInt8(ascii: "\n")].contains($0) })
+        else {
             return value
         }
         var text = String.UnicodeScalarView()
@@ -170,7 +179,7 @@ package struct MetricFamily: Sendable {
     }
 }
 
-/// What a metric can have as its value.
+/// A type that can be formatted as a metric value.
 package protocol MetricValue: Sendable {
     var metricText: String { get }
 }

@@ -1,10 +1,10 @@
-// Metrics of the bucket, under our names and under those of Kafka.
+// Tiered storage metrics, under both Martlet and Kafka names.
 
 package import Environment
 
-/// What a broker does with the bucket.
+/// A snapshot of a broker's tiered storage activity.
 package struct BucketSample: Sendable {
-    /// Since the start of the node.
+    /// Totals since startup.
     package struct Traffic: Sendable {
         package var requests: [BucketRequest.Operation: Int] = [:]
         package var errors: [BucketRequest.Operation: Int] = [:]
@@ -13,20 +13,23 @@ package struct BucketSample: Sendable {
         package init() {}
     }
 
-    /// Of the partitions that this node leads.
+    /// Totals for the partitions that this node leads.
     package struct Sizes: Sendable {
-        package var (bytes, objects) = (0, 0)
-        /// What waits for its upload, in sealed segments.
-        package var (pendingBytes, pendingSegments) = (0, 0)
-        /// What waits for its deletion.
-        package var (deletedBytes, deletedObjects) = (0, 0)
+        package var bytes = 0
+        package var objects = 0
+        /// Sealed segments awaiting upload.
+        package var pendingBytes = 0
+        package var pendingSegments = 0
+        /// Objects awaiting deletion.
+        package var deletedBytes = 0
+        package var deletedObjects = 0
         /// Offsets that neither the disk nor the bucket has.
         package var missing = 0
         /// Offsets that are not uploaded, because the leader's copy is damaged.
         package var unreadable = 0
         /// Writers from another history that have objects among this topic's.
         package var foreignWriters = 0
-        /// For how long a record that should be in the bucket has not been.
+        /// How long the oldest pending upload has been overdue.
         package var lateness = Duration.zero
 
         package init() {}
@@ -35,7 +38,9 @@ package struct BucketSample: Sendable {
     package var traffic: [String: Traffic] = [:]
     package var sizes: [String: Sizes] = [:]
     package var problems: [(cause: String, remedy: String, age: Duration)] = []
-    package var (cacheBytes, waitingReads, unknownTopics) = (0, 0, 0)
+    package var cacheBytes = 0
+    package var waitingReads = 0
+    package var unknownTopics = 0
 
     package init() {}
 }
@@ -52,19 +57,24 @@ private typealias Counts = @Sendable (BucketSample.Traffic) -> [BucketRequest.Op
 
 extension MetricTable {
     static let bucket: [Metric] = [
-        byOperation("requests", "Requests to the bucket.") { $0.requests },
-        byOperation("errors", "Requests to the bucket that have failed.") { $0.errors },
-        byOperation("bytes", "Bytes of records that were written to the bucket, and read from it.") { $0.bytes },
+        byOperation("requests", help: "Requests to the bucket.") { $0.requests },
+        byOperation("errors", help: "Requests to the bucket that have failed.") { $0.errors },
+        byOperation("bytes", help: "Bytes of records that were written to the bucket, and read from it.") { $0.bytes },
         .gauge(
             "martlet_bucket_problem_seconds", by: "cause", "remedy",
             help: "For how long the broker has had a problem with the bucket."
         ) {
             ($0.bucket?.problems ?? []).map { LabeledValue($0.cause, $0.remedy, value: $0.age) }
         },
-        .gauge("martlet_bucket_size_bytes", by: "topic", help: "Bytes in the bucket, of the partitions that this node leads.") {
+        .gauge(
+            "martlet_bucket_size_bytes", by: "topic",
+            help: "Bytes in the bucket, of the partitions that this node leads."
+        ) {
             $0.byTopic(\.bytes)
         },
-        .gauge("martlet_bucket_pending_bytes", by: "topic", help: "Bytes of sealed segments that wait for their upload.") {
+        .gauge(
+            "martlet_bucket_pending_bytes", by: "topic", help: "Bytes of sealed segments that wait for their upload."
+        ) {
             $0.byTopic(\.pendingBytes)
         },
         .gauge(
@@ -77,20 +87,28 @@ extension MetricTable {
         ) {
             $0.byTopic(\.unreadable)
         },
-        .gauge("martlet_bucket_foreign_writers", by: "topic", help: "Writers of ignored objects, from a copy of this cluster.") {
+        .gauge(
+            "martlet_bucket_foreign_writers", by: "topic",
+            help: "Writers of ignored objects, from a copy of this cluster."
+        ) {
             $0.byTopic(\.foreignWriters)
         },
-        .gauge("martlet_bucket_missing_records", by: "topic", help: "Offsets that neither the disk nor the bucket has.") {
+        .gauge("martlet_bucket_missing_records", by: "topic", help: "Offsets that neither the disk nor the bucket has.")
+        {
             $0.byTopic(\.missing)
         },
-        .gauge("martlet_bucket_cache_bytes", "Disk space of records that were read from the bucket.") { $0.bucket?.cacheBytes },
-        .gauge("martlet_bucket_waiting_reads", "Pieces that readers wait for.") { $0.bucket?.waitingReads },
-        .gauge("martlet_bucket_unknown_topics", "Topics in the bucket that the cluster neither has nor has deleted.") {
+        .gauge("martlet_bucket_cache_bytes", help: "Disk space of records that were read from the bucket.") {
+            $0.bucket?.cacheBytes
+        },
+        .gauge("martlet_bucket_waiting_reads", help: "Pieces that readers wait for.") { $0.bucket?.waitingReads },
+        .gauge(
+            "martlet_bucket_unknown_topics", help: "Topics in the bucket that the cluster neither has nor has deleted."
+        ) {
             $0.bucket?.unknownTopics
         },
     ]
 
-    private static func byOperation(_ name: String, _ help: String, _ read: @escaping Counts) -> Metric {
+    private static func byOperation(_ name: String, help: String, read: @escaping Counts) -> Metric {
         .counter("martlet_bucket_\(name)_total", by: "operation", help: help) { sample in
             guard let all = sample.bucket?.traffic.values else { return [LabeledValue<Int>]() }
             return BucketRequest.Operation.allCases.map { operation in
@@ -102,23 +120,25 @@ extension MetricTable {
 
 extension KafkaMetricTable {
     static let bucket: [Metric] = [
-        counter("copyrequests", .write, "Requests that write objects.") { $0.requests },
-        counter("copyerrors", .write, "Requests that have failed to write objects.") { $0.errors },
-        counter("copybytes", .write, "Bytes of records that were uploaded.") { $0.bytes },
-        counter("fetchrequests", .read, "Requests that read objects.") { $0.requests },
-        counter("fetcherrors", .read, "Requests that have failed to read objects.") { $0.errors },
-        counter("fetchbytes", .read, "Bytes of records that were read from the bucket.") { $0.bytes },
-        counter("deleterequests", .delete, "Requests that delete objects.") { $0.requests },
-        counter("deleteerrors", .delete, "Requests that have failed to delete objects.") { $0.errors },
-        gauge("copylagbytes", "Bytes of sealed segments that wait for their upload.") { $0.pendingBytes },
-        gauge("copylagsegments", "Sealed segments that wait for their upload.") { $0.pendingSegments },
-        gauge("deletelagbytes", "Bytes of objects that wait for their deletion.") { $0.deletedBytes },
-        gauge("deletelagsegments", "Objects that wait for their deletion.") { $0.deletedObjects },
-        gauge("logsizebytes", "Bytes in the bucket.") { $0.bytes },
-        gauge("logmetadatacount", "Objects with records.") { $0.objects },
+        counter("copyrequests", operation: .write, help: "Requests that write objects.") { $0.requests },
+        counter("copyerrors", operation: .write, help: "Requests that have failed to write objects.") { $0.errors },
+        counter("copybytes", operation: .write, help: "Bytes of records that were uploaded.") { $0.bytes },
+        counter("fetchrequests", operation: .read, help: "Requests that read objects.") { $0.requests },
+        counter("fetcherrors", operation: .read, help: "Requests that have failed to read objects.") { $0.errors },
+        counter("fetchbytes", operation: .read, help: "Bytes of records that were read from the bucket.") { $0.bytes },
+        counter("deleterequests", operation: .delete, help: "Requests that delete objects.") { $0.requests },
+        counter("deleteerrors", operation: .delete, help: "Requests that have failed to delete objects.") { $0.errors },
+        gauge("copylagbytes", help: "Bytes of sealed segments that wait for their upload.") { $0.pendingBytes },
+        gauge("copylagsegments", help: "Sealed segments that wait for their upload.") { $0.pendingSegments },
+        gauge("deletelagbytes", help: "Bytes of objects that wait for their deletion.") { $0.deletedBytes },
+        gauge("deletelagsegments", help: "Objects that wait for their deletion.") { $0.deletedObjects },
+        gauge("logsizebytes", help: "Bytes in the bucket.") { $0.bytes },
+        gauge("logmetadatacount", help: "Objects with records.") { $0.objects },
     ]
 
-    private static func counter(_ name: String, _ operation: BucketRequest.Operation, _ help: String, _ read: @escaping Counts)
+    private static func counter(
+        _ name: String, operation: BucketRequest.Operation, help: String, read: @escaping Counts
+    )
         -> Metric
     {
         .counter("kafka_server_brokertopicmetrics_remote\(name)_total", by: "topic", help: help) { sample in
@@ -127,7 +147,9 @@ extension KafkaMetricTable {
         }
     }
 
-    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (BucketSample.Sizes) -> Int) -> Metric {
+    private static func gauge(_ name: String, help: String, read: @escaping @Sendable (BucketSample.Sizes) -> Int)
+        -> Metric
+    {
         .gauge("kafka_server_brokertopicmetrics_remote\(name)", by: "topic", help: help) { $0.byTopic(read) }
     }
 }

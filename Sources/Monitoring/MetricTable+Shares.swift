@@ -10,24 +10,28 @@ extension MetricTable {
                 "Records that a share group has not done: acquired by members, available, delayed, or archiving (waiting for dead letters)."
         ) { sample in
             sample.shares.flatMap { share in
-                share.records.sorted { $0.key < $1.key }.map { LabeledValue(share.group, share.topic, $0.key, value: $0.value) }
+                share.records.sorted { $0.key < $1.key }.map {
+                    LabeledValue(share.group, share.topic, $0.key, value: $0.value)
+                }
             }
         },
         .gauge(
             "martlet_share_next_try_seconds", by: "group", "topic",
-            help: "Time until members get records again, if all that the group may have unfinished wait for their next try; else 0."
-        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.nextTry) } },
+            help:
+                "Time until members get records again, if all that the group may have unfinished wait for their next try; else 0."
+        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.nextAttemptDelay) } },
         .gauge(
             "martlet_share_unwritten_dead_letters", by: "group", "topic",
             help: "Records that wait since their dead letters could not be written."
-        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenCount) } },
+        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenDeadLetterCount) } },
         .gauge(
             "martlet_queue_stalled_seconds", by: "topic", "operation",
             help: "How long an operation of a queue or share group has made no progress."
         ) { sample in
             let stalls = sample.loops.flatMap { $0.shares.stalls + ($0.shares.amqp?.stalls ?? []) }
-            let longest = Dictionary(stalls.map { ([$0.topic, $0.operation.rawValue], $0.duration) }, uniquingKeysWith: max)
-            return longest.sorted { $0.value > $1.value }.prefix(NodeSample.sharesMax).map {
+            let longest = Dictionary(
+                stalls.map { ([$0.topic, $0.operation.rawValue], $0.duration) }, uniquingKeysWith: max)
+            return longest.sorted { $0.value > $1.value }.prefix(NodeSample.maxShares).map {
                 LabeledValue($0.key[0], $0.key[1], value: $0.value)
             }
         },
@@ -37,19 +41,24 @@ extension MetricTable {
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.waitingCount) } },
         .gauge(
             "martlet_share_failed_without_dead_letters", by: "group", "topic",
-            help: "Records that were given up after their last delivery, and got no dead letters; until an hour after the last one."
+            help:
+                "Records that were given up after their last delivery, and got no dead letters; until an hour after the last one."
         ) { sample in
             let all = sample.loops.flatMap(\.shares.failures).sorted { $0.key.lexicographicallyPrecedes($1.key) }
-            return all.prefix(NodeSample.sharesMax).map { LabeledValue($0.key[0], $0.key[1], value: $0.value) }
+            return all.prefix(NodeSample.maxShares).map { LabeledValue($0.key[0], $0.key[1], value: $0.value) }
         },
         .counter(
             "martlet_share_given_up_total", by: "cause",
             help: "Records that were given up without dead letters: rejected, failed, expired, or by overflow."
-        ) { sample in sample.shareCounters.givenUp.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) } },
-        .gauge("martlet_share_sessions", "Members of share groups that fetch from this node.") { sample in
+        ) { sample in
+            sample.shareCounters.discarded.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
+        },
+        .gauge("martlet_share_sessions", help: "Members of share groups that fetch from this node.") { sample in
             sample.loops.reduce(0) { $0 + $1.shares.sessionCount }
         },
-        .counter("martlet_share_deliveries_total", "Records that members of share groups got.") { $0.shareCounters.delivered },
+        .counter("martlet_share_deliveries_total", help: "Records that members of share groups got.") {
+            $0.shareCounters.delivered
+        },
         .counter(
             "martlet_share_acknowledgements_total", by: "type",
             help: "Records by type of acknowledgement; expired if there was none before the lock ended."
@@ -60,31 +69,31 @@ extension MetricTable {
                 ("renew", counters.renewed), ("expired", counters.expired),
             ].map { LabeledValue($0, value: $1) }
         },
-        .counter("martlet_share_dead_letters_total", "Records that were written to dead-letter topics.") {
+        .counter("martlet_share_dead_letters_total", help: "Records that were written to dead-letter topics.") {
             $0.shareCounters.deadLetters
         },
         .counter(
             "martlet_share_dead_letter_failures_total",
-            "Attempts to write dead letters that failed. The records wait for the next one."
+            help: "Attempts to write dead letters that failed. The records wait for the next one."
         ) { $0.shareCounters.failedDeadLetters },
     ]
 }
 
 extension NodeSample {
-    /// Groups and topics with values of their own. Clients name groups, so that the number has a limit.
-    fileprivate static let sharesMax = 200
+    /// The maximum group-topic pairs with their own series. Bounds label cardinality, since clients choose group names.
+    fileprivate static let maxShares = 200
 
     var shares: [ShareSample] {
         let all = loops.flatMap(\.shares.samples).sorted { ($0.group, $0.topic) < ($1.group, $1.topic) }
-        guard all.count > NodeSample.sharesMax else { return all }
+        guard all.count > NodeSample.maxShares else { return all }
         var others = ShareSample(group: "other", topic: "other")
-        for share in all[NodeSample.sharesMax...] {
+        for share in all[NodeSample.maxShares...] {
             others.records.merge(share.records, uniquingKeysWith: +)
-            others.nextTry = max(others.nextTry, share.nextTry)
-            others.unwrittenCount += share.unwrittenCount
+            others.nextAttemptDelay = max(others.nextAttemptDelay, share.nextAttemptDelay)
+            others.unwrittenDeadLetterCount += share.unwrittenDeadLetterCount
             others.waitingCount += share.waitingCount
         }
-        return all[..<NodeSample.sharesMax] + [others]
+        return all[..<NodeSample.maxShares] + [others]
     }
 
     var shareCounters: ShareCounters { loops.reduce(into: ShareCounters()) { $0 += $1.shares.counters } }

@@ -5,8 +5,10 @@ import Groups
 
 extension MetricTable {
     static let streams: [Metric] = [
-        .gauge("martlet_streams_tasks", by: "group", "role", help: "Tasks that the members of a streams group have, by their role.")
-        {
+        .gauge(
+            "martlet_streams_tasks", by: "group", "role",
+            help: "Tasks that the members of a streams group have, by their role."
+        ) {
             sample in
             sample.streamsGroups.flatMap { group in
                 TaskRole.allCases.map { LabeledValue(group.group, $0.rawValue, value: group.tasks[$0] ?? 0) }
@@ -24,9 +26,10 @@ extension MetricTable {
 }
 
 extension NodeSample {
-    /// Clients name groups, so that their number has a limit. Those that are not ready come first.
+    /// Capped to bound label cardinality, since clients choose group names. Groups that are not ready come first.
     fileprivate var streamsGroups: [StreamsSample] {
         let all = loops.flatMap(\.groups).flatMap(\.streams)
-        return Array(all.sorted { ($0.problem == nil ? 1 : 0, $0.group) < ($1.problem == nil ? 1 : 0, $1.group) }.prefix(1000))
+        return Array(
+            all.sorted { ($0.problem == nil ? 1 : 0, $0.group) < ($1.problem == nil ? 1 : 0, $1.group) }.prefix(1000))
     }
 }

@@ -1,4 +1,4 @@
-// The page that Prometheus reads, in its text format 0.0.4 or in OpenMetrics 1.0.
+// Renders metrics in Prometheus text format 0.0.4 or OpenMetrics 1.0.
 
 package enum MetricsText {
     package enum Format: Sendable {
@@ -11,7 +11,7 @@ package enum MetricsText {
             }
         }
 
-        /// The format for an Accept header: OpenMetrics only where the client names it and likes no other one better.
+        /// Negotiates the format from an Accept header. OpenMetrics is used only if the client prefers it.
         package init(accept: String?) {
             var best: (format: Format, quality: Double)?
             for entry in (accept ?? "").lowercased().split(separator: ",") {
@@ -30,11 +30,11 @@ package enum MetricsText {
         }
     }
 
-    package static func page(_ families: [MetricFamily], _ format: Format) -> String {
+    package static func page(_ families: [MetricFamily], format: Format) -> String {
         var text = ""
         text.reserveCapacity(families.reduce(0) { $0 + $1.samples.count } * 96)
         for family in families {
-            // OpenMetrics names a counter without the end that its samples have, and knows no counter whose samples lack it.
+            // OpenMetrics omits `_total` from a counter's family name but requires it on the samples.
             let isCounter = format == .openMetrics && family.kind == .counter
             let isBare = isCounter && family.name.hasSuffix("_total")
             let name = isBare ? String(family.name.dropLast("_total".count)) : family.name

@@ -1,4 +1,4 @@
-// Lists of a sample that metrics of both tables need.
+// Aggregated views of a `NodeSample`, shared by `MetricTable` and `KafkaMetricTable`.
 
 import Access
 import Authorization
@@ -15,12 +15,12 @@ struct TopicLag {
     var group: String
     var topic: String
     var records = 0
-    /// That of the partition where the group is furthest behind.
+    /// The maximum lag age across partitions.
     var age: Duration?
-    /// Those of `records` that are in partitions in which the group has committed nothing.
-    var unbegunRecords = 0
-    /// That of the partition where the group has committed nothing for the longest time.
-    var standstill: Duration = .zero
+    /// The part of `records` in partitions with no committed offset.
+    var recordsWithoutCommit = 0
+    /// The maximum stall time across partitions.
+    var stallTime: Duration = .zero
 }
 
 extension NodeSample {
@@ -32,9 +32,9 @@ extension NodeSample {
     /// The listeners with TLS.
     var encryptedListeners: [EncryptedListener] { node.security?.encrypted ?? [] }
 
-    /// What clients lacked a right for, and how often; empty without an authorizer.
-    var missingRights: [(operation: AccessOperation, type: ResourceType, count: Int)] {
-        (node.access?.missingRights ?? [:]).map { ($0.key.operation, $0.key.type, $0.value) }
+    /// Authorization failure counts. Empty without an authorizer.
+    var authorizationFailures: [(operation: AccessOperation, type: ResourceType, count: Int)] {
+        (node.access?.denialCounts ?? [:]).map { ($0.key.operation, $0.key.type, $0.value) }
             .sorted { ($0.operation.rawValue, $0.type.rawValue) < ($1.operation.rawValue, $1.type.rawValue) }
     }
 
@@ -59,12 +59,12 @@ extension NodeSample {
     }
 
     var syncs: [(folder: String, syncs: SyncQueue)] {
-        zip(replicas.local.folders.map(\.path), replicas.local.syncs).map { ($0, $1) }
+        zip(replicas.local.directories.map(\.path), replicas.local.syncs).map { ($0, $1) }
     }
 
-    var folderSizes: [(folder: String, size: Int)] {
-        var sizes = Dictionary(replicas.local.folders.map { ($0.path, 0) }) { first, _ in first }
-        for replica in replicas.view.replicas { sizes[replica.folder.path, default: 0] += replica.log.size }
+    var directorySizes: [(folder: String, size: Int)] {
+        var sizes = Dictionary(replicas.local.directories.map { ($0.path, 0) }) { first, _ in first }
+        for replica in replicas.view.replicas { sizes[replica.directory.path, default: 0] += replica.log.size }
         return sizes.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
@@ -80,7 +80,7 @@ extension NodeSample {
         loops.reduce(into: ["Ongoing": 0]) { $0.merge($1.transactions, uniquingKeysWith: +) }.sorted { $0.key < $1.key }
     }
 
-    /// The lags of groups by topic. `lags` has them in this order.
+    /// Group lag summed by topic. Relies on `lags` being ordered by group and topic.
     var topicLags: [TopicLag] {
         var topics: [TopicLag] = []
         for lag in lags {
@@ -88,8 +88,8 @@ extension NodeSample {
                 topics.append(TopicLag(group: lag.group, topic: lag.partition.topic))
             }
             topics[topics.count - 1].records += lag.records
-            if lag.committed == nil { topics[topics.count - 1].unbegunRecords += lag.records }
-            topics[topics.count - 1].standstill = max(topics[topics.count - 1].standstill, lag.standstill)
+            if lag.committed == nil { topics[topics.count - 1].recordsWithoutCommit += lag.records }
+            topics[topics.count - 1].stallTime = max(topics[topics.count - 1].stallTime, lag.stallTime)
             if let age = lag.age { topics[topics.count - 1].age = max(topics[topics.count - 1].age ?? .zero, age) }
         }
         return topics

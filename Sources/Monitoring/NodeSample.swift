@@ -1,4 +1,4 @@
-// The state of a node at one moment, as metrics read it. It is made on the pool, so that no event loop waits for it.
+// A snapshot of node state from which metrics are read. Built on the thread pool to avoid blocking event loops.
 
 import Basics
 import ClusterImage
@@ -19,34 +19,40 @@ package struct NodeSample: Sendable {
     let counters: LoopCounters
     /// Nil until the node has joined the quorum.
     let quorum: QuorumStatus?
-    var partitions: PartitionSums
-    let cluster: ClusterSums
+    var partitions: PartitionTotals
+    let cluster: ClusterTotals
     let lags: [GroupLag]
     let now: Instant
     let openFiles: OpenFiles?
     let usage: ProcessUsage?
-    /// What happened since the last sample.
+    /// Changes since the previous sample.
     let recent: RecentChanges
 
     /// Makes a sample from those of all loops, and calls `completion` with it on the pool.
     package static func make(
-        _ replicas: ReplicaService, _ loops: [LoopSample], _ quorum: QuorumStatus?, _ history: SampleHistory,
+        _ replicas: ReplicaService, loops: [LoopSample], quorum: QuorumStatus?, history: SampleHistory,
         completion: @escaping @Sendable (NodeSample) -> Void
     ) {
         let pool = replicas.node.environment.pool
         pool.run {
             let view = replicas.view
-            let places = GroupLagCache.places(loops.flatMap(\.groups), view.image)
-            let remote = Set(places.map(\.partition).filter { view.topic($0.topic)?.replicas[$0.partition] == nil })
-            RemoteLogEnds.fetch(remote, replicas) { bounds in
-                pool.run { completion(NodeSample(replicas, loops, quorum, history, places, bounds)) }
+            let consumedPartitions = GroupLagCache.consumedPartitions(loops.flatMap(\.groups), image: view.image)
+            let remote = Set(
+                consumedPartitions.map(\.partition).filter { view.topic($0.topic)?.replicas[$0.partition] == nil })
+            RemoteLogEnds.fetch(remote, replicas: replicas) { bounds in
+                pool.run {
+                    completion(
+                        NodeSample(
+                            replicas, loops: loops, quorum: quorum, history: history,
+                            consumedPartitions: consumedPartitions, bounds: bounds))
+                }
             }
         }
     }
 
     private init(
-        _ replicas: ReplicaService, _ loops: [LoopSample], _ quorum: QuorumStatus?, _ history: SampleHistory,
-        _ places: [GroupPlace], _ bounds: [TopicPartition: RemoteLogEnds.Bounds]
+        _ replicas: ReplicaService, loops: [LoopSample], quorum: QuorumStatus?, history: SampleHistory,
+        consumedPartitions: [ConsumedPartition], bounds: [TopicPartition: RemoteLogEnds.Bounds]
     ) {
         self.replicas = replicas
         self.loops = loops
@@ -55,21 +61,23 @@ package struct NodeSample: Sendable {
         var sums = LoopCounters()
         for loop in loops { sums.add(loop.counters) }
         counters = sums
-        let (view, clock) = (replicas.view, node.environment.clock)
+        let view = replicas.view
+        let clock = node.environment.clock
         now = clock.now
-        // The coordinator ends a transaction in time, unless it does not know of it.
-        let timeoutMax = Duration.milliseconds(Int64(node.configuration.int("transaction.max.timeout.ms")))
-        partitions = PartitionSums(view, now: clock.wallClock, lateAfter: timeoutMax + .seconds(300))
-        cluster = ClusterSums(view.image)
-        lags = history.lags.lags(of: places, view, remote: bounds, now: now, wallClock: clock.wallClock)
+        // A transaction can outlive this timeout only if its coordinator does not know about it.
+        let maxTimeout = Duration.milliseconds(Int64(node.configuration.int("transaction.max.timeout.ms")))
+        partitions = PartitionTotals(view, now: clock.wallClock, lateAfter: maxTimeout + .seconds(300))
+        cluster = ClusterTotals(view.image)
+        lags = history.lags.lags(
+            of: consumedPartitions, view: view, remote: bounds, now: now, wallClock: clock.wallClock)
         openFiles = node.environment.fileSystem.openFiles
         usage = node.environment.usage()
-        recent = history.changes(sums, loopCount: loops.count, quorum, at: now)
+        recent = history.changes(sums, loopCount: loops.count, quorum: quorum, at: now)
     }
 }
 
-/// What the metadata tell of the whole cluster.
-struct ClusterSums: Sendable {
+/// Cluster-wide totals derived from the metadata image.
+struct ClusterTotals: Sendable {
     private(set) var partitionsWithoutLeader = 0
     /// The number of partitions whose replica on a broker is not in sync.
     private(set) var missingReplicas: [NodeId: Int] = [:]
@@ -82,7 +90,9 @@ struct ClusterSums: Sendable {
                     partitionsWithoutLeader += 1
                     continue
                 }
-                for node in Basics.missingReplicas(partition.replicas, inSync: partition.inSync, adding: partition.adding) {
+                for node in Basics.missingReplicas(
+                    partition.replicas, inSync: partition.inSync, adding: partition.adding)
+                {
                     missingReplicas[node, default: 0] += 1
                 }
             }

@@ -4,24 +4,25 @@ package import Basics
 package import Environment
 
 package struct OpenConnection: Sendable {
-    /// Differs from all others since the start of the node.
+    /// Unique since the node started.
     package var number: UInt64
-    /// What the client has said of itself; nil if nothing.
+    /// The software that the client reported, if any.
     package var software: ClientSoftware?
     package var principal: Principal
     package var address: SocketAddress
     package var listener: String
     package var age: Duration
     /// Time since the last request or response.
-    package var silence: Duration
-    /// Time for which a quota still makes the client wait; nil if none does.
+    package var idleTime: Duration
+    /// The remaining quota throttle time, if throttled.
     package var throttled: Duration?
-    /// Bytes a second in the last seconds.
+    /// Recent throughput in bytes per second.
     package var rates: (received: Int, sent: Int)
 
     package init(
-        number: UInt64, software: ClientSoftware?, principal: Principal, address: SocketAddress, listener: String, age: Duration,
-        silence: Duration, throttled: Duration?, rates: (received: Int, sent: Int)
+        number: UInt64, software: ClientSoftware?, principal: Principal, address: SocketAddress, listener: String,
+        age: Duration,
+        idleTime: Duration, throttled: Duration?, rates: (received: Int, sent: Int)
     ) {
         self.number = number
         self.software = software
@@ -29,7 +30,7 @@ package struct OpenConnection: Sendable {
         self.address = address
         self.listener = listener
         self.age = age
-        self.silence = silence
+        self.idleTime = idleTime
         self.throttled = throttled
         self.rates = rates
     }

@@ -1,4 +1,4 @@
-// The replicas on a node, one by one and taken together.
+// Snapshots of a node's replicas, and their totals.
 
 import Basics
 import ClusterImage
@@ -14,14 +14,14 @@ struct PartitionSample: Sendable {
     var highWatermark: Offset
     /// Nil on a replica that does not lead.
     var leadership: Leadership?
-    /// The partition as labels of a metric. Set by `PartitionSums.addLabels`.
+    /// The partition as labels of a metric. Set by `PartitionTotals.addLabels`.
     fileprivate(set) var labels = ""
 
     struct Leadership: Sendable {
         var replicaCount: Int
         var inSyncCount: Int
         var minimumInSync: Int
-        /// Records that the slowest follower lacks.
+        /// The slowest follower's lag in records.
         var followerLag: Int
         /// The first replica of the assignment leads.
         var isPreferred: Bool
@@ -35,7 +35,8 @@ struct PartitionSample: Sendable {
         guard let leader = partition.leader else { return }
         let end = partition.log.endOffset
         leadership = Leadership(
-            replicaCount: leader.followers.count + 1, inSyncCount: leader.inSync.count, minimumInSync: leader.minimumInSync,
+            replicaCount: leader.followers.count + 1, inSyncCount: leader.inSync.count,
+            minimumInSync: leader.minimumInSync,
             followerLag: leader.followers.compactMap(\.end).map { max(0, Int(end - $0)) }.max() ?? 0,
             isPreferred: preferredLeader == leader.localId)
     }
@@ -47,16 +48,16 @@ extension PartitionSample.Leadership {
     var isAtMinimum: Bool { inSyncCount == minimumInSync }
 }
 
-struct PartitionSums: Sendable {
+struct PartitionTotals: Sendable {
     private(set) var all: [PartitionSample]
     private(set) var logBytes = 0
     private(set) var unsyncedBytes = 0
     private(set) var unsyncedSince: Instant?
-    private(set) var ledCount = 0
+    private(set) var leaderCount = 0
     private(set) var underReplicatedCount = 0
     private(set) var underMinimumCount = 0
     private(set) var atMinimumCount = 0
-    private(set) var followerLagMax = 0
+    private(set) var maxFollowerLag = 0
     /// Partitions that the node leads, with a transaction whose last record is older than `lateAfter`.
     private(set) var lateTransactionCount = 0
 
@@ -77,18 +78,19 @@ struct PartitionSums: Sendable {
         for partition in all {
             logBytes += partition.size
             guard let leadership = partition.leadership else { continue }
-            ledCount += 1
+            leaderCount += 1
             underReplicatedCount += leadership.isUnderReplicated ? 1 : 0
             underMinimumCount += leadership.isUnderMinimum ? 1 : 0
             atMinimumCount += leadership.isAtMinimum ? 1 : 0
-            followerLagMax = max(followerLagMax, leadership.followerLag)
+            maxFollowerLag = max(maxFollowerLag, leadership.followerLag)
         }
     }
 
     /// Makes the labels that the metrics of partitions share.
     mutating func addLabels() {
         for index in all.indices {
-            all[index].labels = MetricSample.text(["topic", "partition"], [all[index].id.topic, "\(all[index].id.partition)"])
+            all[index].labels = MetricSample.text(
+                ["topic", "partition"], values: [all[index].id.topic, "\(all[index].id.partition)"])
         }
     }
 }

@@ -1,4 +1,4 @@
-// Asks the leaders on other nodes for the first offsets and the high watermarks of their partitions.
+// Queries leaders on other nodes for log start offsets and high watermarks.
 
 import Basics
 import Peers
@@ -6,7 +6,7 @@ import Replicas
 
 enum RemoteLogEnds {
     struct Bounds: Sendable {
-        /// Nil if the leader has not said it: then the log counts as complete.
+        /// Nil if the leader did not report it, in which case the log is assumed to start at 0.
         var start: Offset?
         var end: Offset
     }
@@ -16,7 +16,7 @@ enum RemoteLogEnds {
 
     /// Calls `completion`, on any thread, with the bounds of those partitions whose leader has responded.
     static func fetch(
-        _ partitions: Set<TopicPartition>, _ replicas: ReplicaService,
+        _ partitions: Set<TopicPartition>, replicas: ReplicaService,
         completion: @escaping @Sendable ([TopicPartition: Bounds]) -> Void
     ) {
         guard !partitions.isEmpty, let peers = replicas.peers else { return completion([:]) }

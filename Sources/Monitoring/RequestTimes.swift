@@ -1,48 +1,53 @@
-// How long requests take. An event loop counts them by the time at the start of its turns, which it has anyway.
+// Request latency histograms. Timing uses the event loop's cached iteration start time to avoid clock reads.
 //
-// Most responses leave in the turn in which their requests arrived. They are only counted, by kind. Where the turn took long, as when
-// the disk makes a write wait, its length is their time.
+// Most requests complete in the iteration in which they arrive and are only counted by kind. If that iteration is slow,
+// for example because a disk write blocks, its duration is recorded as their latency.
 
 package import Basics
 
-/// Kinds of requests whose times belong together.
+/// Request categories that share a latency histogram.
 package enum RequestKind: Int, CaseIterable, Sendable {
     case produce, fetch, replication, commit, group, metadata, administration, node
 }
 
-/// The parts of the time of a request.
+/// The components of request latency.
 package enum RequestPhase: Int, CaseIterable, Sendable {
-    /// It waits for earlier requests of its connection.
+    /// Waiting for earlier requests on the same connection.
     case queue
-    /// The node works on it.
+    /// Processing on this node.
     case local
-    /// It waits for replicas, for records, or for other members of a group.
+    /// Waiting for replicas, records or other group members.
     case remote
-    /// Its response waits for those of earlier requests, and for the client to take it.
+    /// Waiting for earlier responses and for the client to read this one.
     case send
 }
 
 /// The times of the requests of one loop.
 package struct RequestTimes: Sendable {
-    /// Requests whose response left in the turn in which they arrived: one number for each `RequestKind`.
-    private var prompt = InlineArray<8, Int>(repeating: 0)
-    /// `prompt` at the start of the turn that began at `turn`.
-    private var promptBefore = InlineArray<8, Int>(repeating: 0)
-    private var turn = Instant(nanoseconds: .min)
-    /// The times of all other requests, by kind: the whole, then each phase.
+    /// Per `RequestKind`, the number of requests completed in the iteration in which they arrived.
+    private var immediateCounts = InlineArray<8, Int>(repeating: 0)
+    /// The value of `immediateCounts` at `iterationStart`.
+    private var previousImmediateCounts = InlineArray<8, Int>(repeating: 0)
+    private var iterationStart = Instant(nanoseconds: .min)
+    /// Latencies of all other requests. For each kind: the total, then each phase.
     private var histograms = [Histogram](
         repeating: Histogram(), count: RequestKind.allCases.count * (RequestPhase.allCases.count + 1))
 
     package init() {}
 
-    /// The response to a request has left in the turn in which the request arrived, and which began at `now`.
-    package mutating func finishedAtOnce(_ kind: RequestKind, at now: Instant) {
-        if now != turn { (turn, promptBefore) = (now, prompt) }
-        prompt[kind.rawValue] += 1
+    /// Records a request that arrived and completed in the iteration that began at `now`.
+    package mutating func finishedImmediately(_ kind: RequestKind, at now: Instant) {
+        if now != iterationStart {
+            iterationStart = now
+            previousImmediateCounts = immediateCounts
+        }
+        immediateCounts[kind.rawValue] += 1
     }
 
-    /// The response to a request has left later.
-    package mutating func finished(_ kind: RequestKind, queue: Duration, local: Duration, remote: Duration, send: Duration) {
+    /// Records a request that completed in a later iteration.
+    package mutating func finished(
+        _ kind: RequestKind, queue: Duration, local: Duration, remote: Duration, send: Duration
+    ) {
         let first = RequestTimes.index(kind)
         histograms[first].add(queue + local + remote + send)
         for (phase, duration) in zip(RequestPhase.allCases, [queue, local, remote, send]) {
@@ -50,27 +55,28 @@ package struct RequestTimes: Sendable {
         }
     }
 
-    /// The turn that began at `start` has ended. Below a millisecond nobody can see its length in a histogram.
-    package mutating func turnEnded(_ start: Instant, _ end: Instant) {
-        guard start == turn, end.nanoseconds - start.nanoseconds >= 1_000_000 else { return }
+    /// Attributes an iteration's duration to the requests completed within it. Durations under 1 ms are below histogram
+    /// resolution.
+    package mutating func iterationEnded(_ start: Instant, end: Instant) {
+        guard start == iterationStart, end.nanoseconds - start.nanoseconds >= 1_000_000 else { return }
         for kind in RequestKind.allCases {
-            let count = prompt[kind.rawValue] - promptBefore[kind.rawValue]
+            let count = immediateCounts[kind.rawValue] - previousImmediateCounts[kind.rawValue]
             guard count > 0 else { continue }
-            prompt[kind.rawValue] -= count
-            add(count, of: kind, end - start)
+            immediateCounts[kind.rawValue] -= count
+            add(count, of: kind, local: end - start)
         }
-        promptBefore = prompt
+        previousImmediateCounts = immediateCounts
     }
 
-    /// The times without the requests of the turn that began at `now`: only its end shows how long they took.
-    package func withoutTurn(from now: Instant) -> RequestTimes {
-        guard now == turn else { return self }
+    /// A copy excluding requests from the iteration that began at `now`, whose latency is not yet known.
+    package func excludingIteration(from now: Instant) -> RequestTimes {
+        guard now == iterationStart else { return self }
         var times = self
-        times.prompt = promptBefore
+        times.immediateCounts = previousImmediateCounts
         return times
     }
 
-    private mutating func add(_ count: Int, of kind: RequestKind, _ local: Duration) {
+    private mutating func add(_ count: Int, of kind: RequestKind, local: Duration) {
         let first = RequestTimes.index(kind)
         histograms[first].add(local, count: count)
         for phase in RequestPhase.allCases {
@@ -82,19 +88,22 @@ package struct RequestTimes: Sendable {
 
     mutating func add(_ other: RequestTimes) {
         for index in histograms.indices { histograms[index].add(other.histograms[index]) }
-        for kind in RequestKind.allCases { prompt[kind.rawValue] += other.prompt[kind.rawValue] }
+        for kind in RequestKind.allCases { immediateCounts[kind.rawValue] += other.immediateCounts[kind.rawValue] }
     }
 
-    /// Takes away what `earlier` had, a former value of these times.
+    /// Subtracts an earlier snapshot.
     mutating func subtract(_ earlier: RequestTimes) {
         for index in histograms.indices { histograms[index].subtract(earlier.histograms[index]) }
-        for kind in RequestKind.allCases { prompt[kind.rawValue] = max(0, prompt[kind.rawValue] - earlier.prompt[kind.rawValue]) }
+        for kind in RequestKind.allCases {
+            immediateCounts[kind.rawValue] = max(
+                0, immediateCounts[kind.rawValue] - earlier.immediateCounts[kind.rawValue])
+        }
     }
 
     /// The times of the requests of one kind, as a whole or in one phase.
-    package func histogram(_ kind: RequestKind, _ phase: RequestPhase? = nil) -> Histogram {
+    package func histogram(_ kind: RequestKind, phase: RequestPhase? = nil) -> Histogram {
         var histogram = histograms[RequestTimes.index(kind) + (phase.map { $0.rawValue + 1 } ?? 0)]
-        histogram.add(.zero, count: prompt[kind.rawValue])
+        histogram.add(.zero, count: immediateCounts[kind.rawValue])
         return histogram
     }
 }

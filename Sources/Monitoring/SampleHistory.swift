@@ -1,4 +1,4 @@
-// What the metrics of a node keep from one sample to the next: for rates and recent times, which dashboards for Kafka ask for.
+// State kept between metric samples to compute the rates and recent latencies that Kafka dashboards expect.
 
 import Basics
 import Environment
@@ -7,13 +7,13 @@ import Synchronization
 
 /// Any thread may call.
 package final class SampleHistory: Sendable {
-    /// Samples that follow faster than this have the changes of the one before.
-    private static let intervalMin: Duration = .seconds(1)
+    /// Samples taken sooner than this reuse the previous deltas.
+    private static let minInterval: Duration = .seconds(1)
 
     let lags = GroupLagCache()
-    private let last = Mutex<Last?>(nil)
+    private let last = Mutex<PreviousSample?>(nil)
 
-    private struct Last {
+    private struct PreviousSample {
         var at: Instant
         var busyNanoseconds: Int64
         var times: RequestTimes
@@ -24,11 +24,12 @@ package final class SampleHistory: Sendable {
 
     package init() {}
 
-    func changes(_ counters: LoopCounters, loopCount: Int, _ quorum: QuorumStatus?, at now: Instant) -> RecentChanges {
+    func changes(_ counters: LoopCounters, loopCount: Int, quorum: QuorumStatus?, at now: Instant) -> RecentChanges {
         last.withLock { last in
-            if let last, now - last.at < SampleHistory.intervalMin { return last.changes }
+            if let last, now - last.at < SampleHistory.minInterval { return last.changes }
             var changes = RecentChanges(times: counters.times)
-            let (end, commits) = (quorum?.endOffset ?? .zero, quorum?.commitTimes ?? Histogram())
+            let end = quorum?.endOffset ?? .zero
+            let commits = quorum?.commitTimes ?? Histogram()
             if let last {
                 let seconds = Double((now - last.at).wholeNanoseconds) / 1e9
                 let busy = Double(counters.busyNanoseconds - last.busyNanoseconds) / 1e9
@@ -36,10 +37,12 @@ package final class SampleHistory: Sendable {
                 changes.metadataRate = max(0, Double(end - last.metadataEnd) / seconds)
                 changes.times.subtract(last.times)
                 let count = commits.count - last.commits.count
-                changes.commitMilliseconds = count > 0 ? Double(commits.sum - last.commits.sum) / 1e6 / Double(count) : 0
+                changes.commitMilliseconds =
+                    count > 0 ? Double(commits.sum - last.commits.sum) / 1e6 / Double(count) : 0
             }
-            last = Last(
-                at: now, busyNanoseconds: counters.busyNanoseconds, times: counters.times, metadataEnd: end, commits: commits,
+            last = PreviousSample(
+                at: now, busyNanoseconds: counters.busyNanoseconds, times: counters.times, metadataEnd: end,
+                commits: commits,
                 changes: changes)
             return changes
         }
@@ -48,7 +51,7 @@ package final class SampleHistory: Sendable {
 
 /// Changes between two samples.
 struct RecentChanges: Sendable {
-    /// The part of the time in which the event loops waited.
+    /// The fraction of time the event loops were idle.
     var idleRatio = 1.0
     /// Records of the metadata log per second.
     var metadataRate = 0.0

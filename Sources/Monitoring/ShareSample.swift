@@ -1,17 +1,17 @@
-// What the leaders of share partitions tell the metrics.
+// Metric snapshots reported by share partition leaders.
 
-/// The records of a topic that a share group has not done, in the partitions that this node leads.
+/// A share group's unfinished records for one topic, in the partitions that this node leads.
 package struct ShareSample: Hashable, Sendable {
     package var group: String
     package var topic: String
     /// The number of records in each state, by its name.
     package var records: [String: Int] = [:]
-    /// The longest time for which members still get nothing from a partition, since all records that the group may have wait for their
-    /// next try.
-    package var nextTry: Duration = .zero
-    /// Records that wait since their dead letters could not be written.
-    package var unwrittenCount = 0
-    /// Records that wait for a member, delayed ones included.
+    /// The longest remaining time for which any partition can deliver nothing because its whole in-flight window is in
+    /// retry backoff.
+    package var nextAttemptDelay: Duration = .zero
+    /// Records blocked because they could not be written to the dead-letter topic.
+    package var unwrittenDeadLetterCount = 0
+    /// Records awaiting delivery, including delayed ones.
     package var waitingCount = 0
 
     package init(group: String, topic: String) {
@@ -20,20 +20,20 @@ package struct ShareSample: Hashable, Sendable {
     }
 }
 
-/// What the share groups of a loop count since the start of the node.
+/// One event loop's share group counters since startup.
 package struct ShareCounters: Hashable, Sendable {
     package var delivered = 0
     package var accepted = 0
     package var released = 0
     package var rejected = 0
     package var renewed = 0
-    /// Records whose lock ended before their member said anything.
+    /// Records whose acquisition lock expired without an acknowledgement.
     package var expired = 0
     package var deadLetters = 0
     /// Attempts to write dead letters that failed.
     package var failedDeadLetters = 0
-    /// Records that were given up without dead letters, by cause.
-    package var givenUp: [String: Int] = [:]
+    /// Records discarded without being dead-lettered, by cause.
+    package var discarded: [String: Int] = [:]
 
     package init() {}
 
@@ -46,7 +46,7 @@ package struct ShareCounters: Hashable, Sendable {
         left.expired += right.expired
         left.deadLetters += right.deadLetters
         left.failedDeadLetters += right.failedDeadLetters
-        left.givenUp.merge(right.givenUp, uniquingKeysWith: +)
+        left.discarded.merge(right.discarded, uniquingKeysWith: +)
     }
 }
 
@@ -63,8 +63,8 @@ package struct QueueStall: Hashable, Sendable {
     let operation: Operation
     let duration: Duration
 
-    /// Returns nil for a wait that is normal.
-    package init?(_ topic: String, _ operation: Operation, for duration: Duration) {
+    /// Returns nil for waits shorter than one second.
+    package init?(_ topic: String, operation: Operation, for duration: Duration) {
         guard duration >= .seconds(1) else { return nil }
         self.topic = topic
         self.operation = operation
@@ -77,7 +77,8 @@ package struct LoopShares: Hashable, Sendable {
     package var samples: [ShareSample]
     package var counters: ShareCounters
     package var sessionCount: Int
-    /// Records that have failed too often and got no dead letters, by group and topic, if the last one did so within an hour.
+    /// Records that exceeded the delivery limit and were not dead-lettered, by group and topic. Reported for an hour
+    /// after the most recent one.
     package var failures: [[String]: Int] = [:]
     package var stalls: [QueueStall] = []
     package var amqp: AmqpSample?

@@ -1,4 +1,4 @@
-// What becomes of a batch that a client wants to have appended.
+// The result of appending one batch for a producer.
 
 package import Basics
 import Log
@@ -7,7 +7,8 @@ package import Replicas
 package import Replication
 
 package enum AppendOutcome {
-    /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores that.
+    /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores
+    /// that.
     case stored(at: Offset, time: Timestamp, logStart: Offset)
     indirect case failed(AppendFailure)
 
@@ -26,18 +27,19 @@ package enum AppendFailure {
     case batch(InvalidBatchError, logStart: Offset)
     case log(AppendError)
     case timedOut
-    /// The waiting log has not taken the delayed records of the batch in time. If that `wasFirst` of an idempotent producer, the log would
-    /// take a later batch, and then never this one: so the connection stays paused, and must be closed.
+    /// The delay log did not store the delayed records in time. If this was an idempotent producer's first batch, the
+    /// log would accept a later batch and then reject this one forever, so the connection stays paused and must be
+    /// closed.
     case notDelayed(wasFirst: Bool)
-    /// A reason of the client's own protocol.
+    /// A protocol-specific error.
     case refused(any Error)
 
-    init(_ error: InvalidBatchError, _ replica: Partition) {
-        self = .batch(error, logStart: error.namesStart ? replica.log.startOffset : .none)
+    init(_ error: InvalidBatchError, replica: Partition) {
+        self = .batch(error, logStart: error.includesLogStart ? replica.log.startOffset : .none)
     }
 }
 
 extension RecordBatch {
-    /// The time that the validation has given it, if its topic stores the time of the append.
+    /// The timestamp set during validation, if the topic uses LogAppendTime.
     var appendTime: Timestamp { header.isLogAppendTime ? header.maxTimestamp : .none }
 }

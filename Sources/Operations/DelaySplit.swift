@@ -1,28 +1,28 @@
-// Takes the delayed records out of a validated batch. That batch is appended without them, as compaction would leave it, so that all offsets
-// and sequence numbers which its producer computes stay right.
+// Extracts the delayed records from a validated batch. The rest is appended with gaps, as after compaction, so the
+// producer's offsets and sequence numbers stay valid.
 
 import Basics
 import Bytes
 import Configuration
 import Records
 
-/// Any thread may call.
+/// Thread-safe.
 struct DelaySplit: Sendable {
     let batch: RecordBatch
     let configuration: TopicConfiguration
     let now: Timestamp
-    /// The time without a jump of the wall clock.
+    /// The current time, ignoring wall-clock jumps.
     let guardedNow: Timestamp
     /// In milliseconds.
-    let delayMax: Int64
-    let memory: ParcelMemory
+    let maxDelay: Int64
+    let memory: DelayedBatchMemory
 
     struct Parts: Sendable {
         var rest: RecordBatch
-        /// One for each day.
+        /// One batch per due day.
         var delayed: [RecordBatch]
         var sentAt: Timestamp
-        var share: ParcelShare
+        var reservation: DelayedBatchReservation
     }
 
     private final class Day {
@@ -30,7 +30,8 @@ struct DelaySplit: Sendable {
 
         func finish(like header: BatchHeader) -> RecordBatch {
             var builder = exchange(&builder, with: RecordBatchBuilder(capacity: 0))
-            (builder.producerId, builder.producerEpoch) = (header.producerId, header.producerEpoch)
+            builder.producerId = header.producerId
+            builder.producerEpoch = header.producerEpoch
             builder.baseSequence = header.baseSequence
             return builder.finishPlain()
         }
@@ -38,25 +39,28 @@ struct DelaySplit: Sendable {
 
     /// The parts are nil if there is no memory for them now.
     @Sendable func run() -> Result<Parts?, InvalidBatchError> {
-        var (days, byteCount, faults) = ([DueDay: Day](), 0, [InvalidBatchError.Fault]())
-        var (isTooLarge, hasRoom) = (false, true)
-        let share = ParcelShare(memory)
+        var days: [DueDay: Day] = [:]
+        var byteCount = 0
+        var faults: [InvalidBatchError.Fault] = []
+        var isTooLarge = false
+        var hasCapacity = true
+        let reservation = DelayedBatchReservation(memory)
         do throws(RecordError) {
             let selection = try batch.selectRecords { record, sent in
                 do throws(InvalidBatchError) {
                     guard let due = try due(of: record, sent: sent) else { return true }
                     let headers = RecordDelay.laterHeaders(of: record, sent: sent)
-                    let size = RecordBatchBuilder.sizeMax(key: record.key, value: record.value, headers: headers)
+                    let size = RecordBatchBuilder.maxSize(key: record.key, value: record.value, headers: headers)
                     byteCount += size
-                    isTooLarge = isTooLarge || byteCount > Parcel.bytesMax || size + BatchHeader.size > sizeMax
-                    hasRoom = hasRoom && !isTooLarge && share.grow(by: size)
-                    guard hasRoom, faults.isEmpty else { return false }
+                    isTooLarge = isTooLarge || byteCount > DelayedBatch.maxBytes || size + BatchHeader.size > maxSize
+                    hasCapacity = hasCapacity && !isTooLarge && reservation.grow(by: size)
+                    guard hasCapacity, faults.isEmpty else { return false }
                     let day = days[DueDay(of: due)] ?? Day()
                     days[DueDay(of: due)] = day
                     day.builder.append(timestamp: due, key: record.key, value: record.value, headers: headers)
                 } catch {
                     let fault = InvalidBatchError.Fault(index: record.offsetDelta, message: error.message ?? "")
-                    if faults.count < RecordBatch.faultsMax { faults.append(fault) }
+                    if faults.count < RecordBatch.maxFaults { faults.append(fault) }
                 }
                 return false
             }
@@ -64,46 +68,52 @@ struct DelaySplit: Sendable {
                 return .failure(InvalidBatchError(kind: .invalid, message: faults[0].message, faults: faults))
             }
             guard !isTooLarge else { return .failure(tooLarge) }
-            guard hasRoom else { return .success(nil) }
+            guard hasCapacity else { return .success(nil) }
             let delayed = days.sorted { $0.key < $1.key }.map { $0.value.finish(like: batch.header) }
             let rest = selection.isWhole ? batch : try batch.reduced(to: selection)
-            return .success(Parts(rest: rest, delayed: delayed, sentAt: batch.header.baseTimestamp, share: share))
+            return .success(
+                Parts(rest: rest, delayed: delayed, sentAt: batch.header.baseTimestamp, reservation: reservation))
         } catch {
             return .failure(InvalidBatchError(kind: .codec, message: "\(error)"))
         }
     }
 
-    private var sizeMax: Int { min(configuration.messageBytesMax, configuration.segmentBytes) }
+    private var maxSize: Int { min(configuration.maxMessageBytes, configuration.segmentBytes) }
 
     private var tooLarge: InvalidBatchError {
         InvalidBatchError(
             kind: .tooLarge,
             message:
-                "Delayed records wait without compression: so each must fit into max.message.bytes, \(sizeMax), and those of a batch"
-                + " into \(Parcel.bytesMax) bytes.")
+                "Delayed records wait without compression: so each must fit into max.message.bytes, \(maxSize), and those of a batch"
+                + " into \(DelayedBatch.maxBytes) bytes.")
     }
 
-    /// Nil for a record that stays in its batch.
+    /// The record's due time, or nil if it is not delayed.
     private func due(of record: Record, sent: Timestamp) throws(InvalidBatchError) -> Timestamp? {
         func invalid(_ message: String) -> InvalidBatchError { InvalidBatchError(kind: .invalid, message: message) }
-        let asked: Timestamp?
+        let requested: Timestamp?
         do {
-            asked = try RecordDelay.due(of: record, sent: sent, now: now)
+            requested = try RecordDelay.due(of: record, sent: sent, now: now)
         } catch {
             throw invalid(error.description)
         }
-        guard let asked, asked.milliseconds > max(0, guardedNow.milliseconds - DueDay.overdueMax) else { return nil }
+        guard let requested, requested.milliseconds > max(0, guardedNow.milliseconds - DueDay.maxOverdue) else {
+            return nil
+        }
         guard !batch.header.isTransactional else {
-            throw invalid("A record of a transaction cannot be delayed: send it with a producer that has no transactional id.")
+            throw invalid(
+                "A record of a transaction cannot be delayed: send it with a producer that has no transactional id.")
         }
         guard !configuration.isCompacted else {
-            throw invalid("A compacted topic takes no delayed records: an old value would replace a newer one. Use another topic.")
-        }
-        guard asked.milliseconds - now.milliseconds <= delayMax else {
             throw invalid(
-                "The record asks to wait until \(TimeExpression.text(asked)), and may wait for"
-                    + " \(TimeExpression.text(.milliseconds(delayMax))) (martlet.delay.max.ms of the brokers).")
+                "A compacted topic takes no delayed records: an old value would replace a newer one. Use another topic."
+            )
         }
-        return asked
+        guard requested.milliseconds - now.milliseconds <= maxDelay else {
+            throw invalid(
+                "The record asks to wait until \(TimeExpression.text(requested)), and may wait for"
+                    + " \(TimeExpression.text(.milliseconds(maxDelay))) (martlet.delay.max.ms of the brokers).")
+        }
+        return requested
     }
 }

@@ -1,4 +1,4 @@
-// A read of one partition that needs no operation: a consumer asks for records that are in memory, and has nothing else to learn.
+// The fetch fast path: a consumer reads in-memory records from one partition, without a `ReadOperation`.
 
 package import Basics
 package import Bytes
@@ -13,23 +13,29 @@ package struct ImmediateRead {
     package let logStart: Offset
     package let region: FileRegion
 
-    /// Returns nil if a `ReadOperation` must do it: it waits, reads on the pool, and knows errors and aborted transactions.
+    /// Returns nil if the read needs a `ReadOperation`: to wait, read from disk, or report errors or aborted
+    /// transactions.
     package static func from(
-        _ source: PartitionReader.Source, limit: PartitionReader.Limit, bytesMax: Int, _ context: LoopContext
+        _ source: PartitionReader.Source, limit: PartitionReader.Limit, maxBytes: Int, context: LoopContext
     ) -> ImmediateRead? {
         guard case .replica(let replica, let position) = source, limit != .logEnd else { return nil }
-        let (highWatermark, lastStable) = (replica.highWatermark, replica.lastStableOffset)
+        let highWatermark = replica.highWatermark
+        let lastStable = replica.lastStableOffset
         let end = limit == .lastStable ? lastStable : highWatermark
         guard position.offset < end, replica.divergence(from: position) == nil else { return nil }
         do {
             let read = try replica.log.read(
-                from: position.offset, limit: end, countMax: min(position.bytesMax, bytesMax), wholeFirst: true, .memoryOnly,
+                from: position.offset, limit: end, maxCount: min(position.maxBytes, maxBytes), wholeFirst: true,
+                wait: .memoryOnly,
                 scratch: context.headerScratch)
             guard let region = read.region, region.count > 0 else { return nil }
-            if limit == .lastStable, try !replica.log.abortedTransactions(in: read, mayWait: false).isEmpty { return nil }
+            if limit == .lastStable, try !replica.log.abortedTransactions(in: read, mayWait: false).isEmpty {
+                return nil
+            }
             if let ahead = read.ahead { context.node.environment.pool.run { ahead.begin() } }
             replica.traffic.fetched(region.count, hasFailed: false)
-            return ImmediateRead(highWatermark: highWatermark, lastStable: lastStable, logStart: read.startOffset, region: region)
+            return ImmediateRead(
+                highWatermark: highWatermark, lastStable: lastStable, logStart: read.startOffset, region: region)
         } catch {
             return nil
         }

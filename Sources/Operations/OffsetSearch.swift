@@ -1,5 +1,6 @@
-// Finds the offset of a time, and the first and the last offset, in some partitions. A search by time reads old segments. The pool repeats
-// it if some data is not in memory or is compressed, and does it alone for many partitions.
+// Implements ListOffsets: finds the first or last offset, or the offset for a timestamp, in several partitions. The
+// search starts on the event loop, and moves to the thread pool if data is on disk or compressed, or if many partitions
+// must be read.
 
 package import Basics
 package import Bytes
@@ -13,21 +14,22 @@ import Replication
 package struct OffsetSearch: Sendable {
     package enum Target: Hashable, Sendable {
         case start
-        /// The first offset that lies on this machine.
+        /// The first offset on local disk.
         case localStart
-        /// The offset behind the last record that the client may read.
+        /// The offset after the last record that the client may read.
         case end
         /// The first record with this time or a later one.
         case time(Timestamp)
         /// The record with the greatest timestamp (KIP-734).
-        case greatestTime
-        /// The last offset that the bucket has without a hole (KIP-1005), and the first one behind it (KIP-1023).
+        case maxTimestamp
+        /// The last contiguously uploaded offset (KIP-1005), and the one after it (KIP-1023).
         case lastUploaded, firstPending
         /// Starts the upload of all records. The result is not an offset, but the number of records that remain.
         case flushToBucket
-        /// Where a follower begins whose next records are only in the bucket: at the first segment, or at that of `firstPending`.
+        /// Where a follower restarts when its next records exist only in remote storage: the first segment, or the one
+        /// with `firstPending`.
         case beginning(skipsUploaded: Bool)
-        /// No offset: only the errors of the partition.
+        /// Only checks the partition for errors.
         case nothing
     }
 
@@ -45,8 +47,8 @@ package struct OffsetSearch: Sendable {
         var target: Target
         /// The epoch in which this node leads; nil if the client has asked any replica.
         var epoch: LeaderEpoch?
-        /// A new leader cannot know yet whether the records of earlier epochs are committed. Its high watermark could be lower than the
-        /// one that clients have seen (KIP-207).
+        /// A new leader cannot know yet whether the records of earlier epochs are committed. Its high watermark could
+        /// be lower than the one that clients have seen (KIP-207).
         var knowsHighWatermark = true
 
         var readsRecords: Bool {
@@ -54,18 +56,22 @@ package struct OffsetSearch: Sendable {
         }
     }
 
-    /// The most searches in logs that an event loop does at once.
-    private static let briefSearchesMax = 16
+    /// The most log searches that one request may run on the event loop.
+    private static let maxInlineSearches = 16
 
     private var parts: [Result<Part, PartitionError>] = []
     private let limit: PartitionReader.Limit
     private let logger: Logger
 
-    package init(limit: PartitionReader.Limit, _ context: LoopContext) { (self.limit, logger) = (limit, context.logger) }
+    package init(limit: PartitionReader.Limit, context: LoopContext) {
+        self.limit = limit
+        logger = context.logger
+    }
 
     /// Adds a partition that this node must lead in `epoch`; with nil any replica will do.
-    package mutating func add(_ target: Target, in index: Int32, of topic: TopicView?, epoch: LeaderEpoch?, _ context: LoopContext)
-    {
+    package mutating func add(
+        _ target: Target, in index: Int32, of topic: TopicView?, epoch: LeaderEpoch?, context: LoopContext
+    ) {
         parts.append(
             Result { () throws(PartitionError) in
                 let replica = try context.replica(index, of: topic)
@@ -79,15 +85,17 @@ package struct OffsetSearch: Sendable {
             })
     }
 
-    /// `then` gets one result for each partition, in their order. Searches that wait for the bucket are repeated until `deadline`.
+    /// `completion` gets one result for each partition, in their order. Searches that wait for the bucket are repeated
+    /// until `deadline`.
     package func run(
         for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
-        then: @escaping ([Result<Found, PartitionError>]) -> Void
+        completion: @escaping ([Result<Found, PartitionError>]) -> Void
     ) {
-        var (deadline, backoff) = (deadline, Backoff(from: .milliseconds(10), to: .milliseconds(200)))
+        var deadline = deadline
+        var backoff = Backoff(from: .milliseconds(10), to: .milliseconds(200))
         func finish(_ results: [Result<Found, PartitionError>]) {
             let late = results.indices.filter { if case .failure(.bucketIsLate) = results[$0] { true } else { false } }
-            guard !late.isEmpty, loop.now < deadline, caller.canBeAnswered else { return then(results) }
+            guard !late.isEmpty, loop.now < deadline, caller.canRespond else { return completion(results) }
             caller.park { _ in deadline = loop.now }
             var rest = self
             rest.parts = late.map { parts[$0] }
@@ -99,39 +107,41 @@ package struct OffsetSearch: Sendable {
                 }
             }
         }
-        run(for: caller, then: finish)
+        run(for: caller, completion: finish)
     }
 
-    private func run(for caller: any Caller, then: @escaping ([Result<Found, PartitionError>]) -> Void) {
+    private func run(for caller: any Caller, completion: @escaping ([Result<Found, PartitionError>]) -> Void) {
         let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
-        if searchCount <= OffsetSearch.briefSearchesMax, let results = run(.memoryOnly) { return then(results) }
-        caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, then: then)
+        if searchCount <= OffsetSearch.maxInlineSearches, let results = run(.memoryOnly) { return completion(results) }
+        caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, completion: completion)
     }
 
-    /// Nil if some data is not in memory and `access` forbids to wait for the disk.
+    /// Returns nil if data is not in memory and `access` does not allow blocking.
     private func run(_ access: DiskAccess) -> [Result<Found, PartitionError>]? {
         var results: [Result<Found, PartitionError>] = []
         for part in parts {
             switch part {
             case .failure(let error): results.append(.failure(error))
             case .success(let part):
-                guard let result = result(of: part, access) else { return nil }
+                guard let result = result(of: part, access: access) else { return nil }
                 results.append(result)
             }
         }
         return results
     }
 
-    private func result(of part: Part, _ access: DiskAccess) -> Result<Found, PartitionError>? {
+    private func result(of part: Part, access: DiskAccess) -> Result<Found, PartitionError>? {
         do {
             if case .beginning(let skipsUploaded) = part.target {
                 guard access == .mayBlock else { return nil }
                 let beginning = try part.replica.log.beginning(near: skipsUploaded ? part.replica.uploadedEnd : .zero)
                 return .success(Found(offset: beginning.offset, beginning: beginning.encoded))
             }
-            let found = try find(part.target, part.replica, access)
+            let found = try find(part.target, replica: part.replica, access: access)
             let dependsOnHighWatermark = part.target == .end || (part.readsRecords && found == nil)
-            if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd { return .failure(.highWatermarkUnknown) }
+            if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd {
+                return .failure(.highWatermarkUnknown)
+            }
             guard let found else { return .success(Found()) }
             let epoch = (part.target == .end ? part.epoch : nil) ?? part.replica.log.epochs.epoch(at: found.offset)
             return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
@@ -141,19 +151,24 @@ package struct OffsetSearch: Sendable {
             return .failure(.bucketIsLate)
         } catch {
             logger.error(
-                "log", "cannot search the log for an offset", [("partition", "\(part.replica.id)"), ("reason", "\(error)")])
+                "log", message: "cannot search the log for an offset",
+                fields: [("partition", "\(part.replica.id)"), ("reason", "\(error)")])
             return .failure(PartitionError(error))
         }
     }
 
-    private func find(_ target: Target, _ replica: Partition, _ access: DiskAccess) throws(StorageError) -> TimestampedOffset? {
-        let end = limit == .logEnd ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
+    private func find(_ target: Target, replica: Partition, access: DiskAccess) throws(StorageError)
+        -> TimestampedOffset?
+    {
+        let end =
+            limit == .logEnd
+            ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
         switch target {
         case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
         case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.localStartOffset)
         case .end: return TimestampedOffset(timestamp: .none, offset: end)
-        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, access)
-        case .greatestTime: return try replica.log.maxTimestamp(limit: end, access)
+        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, wait: access)
+        case .maxTimestamp: return try replica.log.maxTimestamp(limit: end, wait: access)
         case .lastUploaded:
             let end = replica.uploadedEnd
             return end > replica.log.startOffset ? TimestampedOffset(timestamp: .none, offset: end + -1) : nil

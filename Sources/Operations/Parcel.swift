@@ -1,4 +1,4 @@
-// Delayed records on their way to a waiting log: where they go, and on which day.
+// A batch of delayed records on its way to a delay log, with its target and due day.
 
 package import Basics
 import Configuration
@@ -7,10 +7,13 @@ package import Records
 /// Where delayed records go when they are due.
 package struct DelayTarget: Hashable, Comparable, Sendable {
     package let id: Uuid
-    /// Of the topic `id`; negative if that is the id of an exchange of AMQP.
+    /// The partition of topic `id`, or negative if `id` is an AMQP exchange.
     package let partition: Int32
 
-    package init(_ id: Uuid, partition: Int32) { (self.id, self.partition) = (id, partition) }
+    package init(_ id: Uuid, partition: Int32) {
+        self.id = id
+        self.partition = partition
+    }
     package init(exchange id: Uuid) { self.init(id, partition: -1) }
 
     package var isExchange: Bool { partition < 0 }
@@ -20,16 +23,18 @@ package struct DelayTarget: Hashable, Comparable, Sendable {
     }
 }
 
-/// A day of UTC. The records that are due on it have one topic.
+/// A UTC day. Records due on the same day share an internal topic.
 package struct DueDay: Hashable, Comparable, Sendable {
     private static let length: Int64 = 86_400_000
-    /// A record that is due for so many milliseconds when it comes does not wait. One that is due for less may be in a waiting log already,
-    /// from an earlier attempt of its producer.
-    package static let overdueMax: Int64 = 3_600_000
+    /// A record that arrives overdue by this many milliseconds skips the delay log. A less overdue one may already be
+    /// there from an earlier attempt.
+    package static let maxOverdue: Int64 = 3_600_000
 
     package let start: Timestamp
 
-    package init(of time: Timestamp) { start = Timestamp(milliseconds: max(0, time.milliseconds) / DueDay.length * DueDay.length) }
+    package init(of time: Timestamp) {
+        start = Timestamp(milliseconds: max(0, time.milliseconds) / DueDay.length * DueDay.length)
+    }
 
     package var end: Timestamp { Timestamp(milliseconds: start.milliseconds + DueDay.length) }
     /// Such as 2026-11-21.
@@ -40,20 +45,23 @@ package struct DueDay: Hashable, Comparable, Sendable {
 }
 
 /// Records of one sender for one target, which are due on the same day.
-package struct Parcel: Sendable {
-    /// Without compression.
-    package static let bytesMax = 64 << 20
+package struct DelayedBatch: Sendable {
+    /// The limit on uncompressed size.
+    package static let maxBytes = 64 << 20
 
     package let target: DelayTarget
-    /// The metadata have the target below this offset.
-    package let knownAt: Offset
+    /// A metadata end offset at which the target is known to exist.
+    package let metadataOffset: Offset
     /// The clock of the sender.
     package let sentAt: Timestamp
-    /// Their timestamps say when they are due. The producer id, epoch and sequence of the batch name the parcel: a waiting log takes it once.
+    /// The timestamps are the due times. The delay log deduplicates by the batch's producer ID, epoch and sequence.
     package let records: RecordBatch
 
-    package init(_ records: RecordBatch, for target: DelayTarget, knownAt: Offset, sentAt: Timestamp) {
-        (self.records, self.target, self.knownAt, self.sentAt) = (records, target, knownAt, sentAt)
+    package init(_ records: RecordBatch, for target: DelayTarget, metadataOffset: Offset, sentAt: Timestamp) {
+        self.records = records
+        self.target = target
+        self.metadataOffset = metadataOffset
+        self.sentAt = sentAt
     }
 
     package var day: DueDay { DueDay(of: records.header.baseTimestamp) }

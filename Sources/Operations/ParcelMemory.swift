@@ -1,27 +1,27 @@
-// Bounds the delayed records that one loop has in memory until their waiting logs have them: they are without compression.
+// Limits the memory that one event loop uses for uncompressed delayed records until they reach their delay logs.
 
 import Synchronization
 
-final class ParcelMemory: Sendable {
-    private static let bytesMax = 2 * Parcel.bytesMax
+final class DelayedBatchMemory: Sendable {
+    private static let maxBytes = 2 * DelayedBatch.maxBytes
 
     private let used = Atomic(0)
 
-    /// The bytes count until `release`, also if there is no room.
-    func take(_ count: Int) -> Bool { used.add(count, ordering: .relaxed).newValue <= ParcelMemory.bytesMax }
+    /// Returns whether usage is within the limit. The bytes count until `release` either way.
+    func reserve(_ count: Int) -> Bool { used.add(count, ordering: .relaxed).newValue <= DelayedBatchMemory.maxBytes }
     func release(_ count: Int) { used.subtract(count, ordering: .relaxed) }
 }
 
-/// The share that the parcels of one batch have of it, for as long as somebody has them.
-final class ParcelShare: Sendable {
-    private let memory: ParcelMemory
+/// The memory reserved for one batch's delayed records, released on deinit.
+final class DelayedBatchReservation: Sendable {
+    private let memory: DelayedBatchMemory
     private let taken = Atomic(0)
 
-    init(_ memory: ParcelMemory) { self.memory = memory }
+    init(_ memory: DelayedBatchMemory) { self.memory = memory }
     deinit { memory.release(taken.load(ordering: .relaxed)) }
 
     func grow(by count: Int) -> Bool {
         taken.add(count, ordering: .relaxed)
-        return memory.take(count)
+        return memory.reserve(count)
     }
 }

@@ -1,8 +1,7 @@
-// Validates the record batch that a producer sends for one partition, and changes it as the topic's configuration asks: the
-// append time, another compression.
+// Validates a produced record batch and applies the topic's timestamp type and compression.
 //
-// The checks have Kafka's order, which decides the error of a batch with several faults: one batch of format 2 with a codec
-// that the client may use, base offset, size, CRC, header, records.
+// The checks run in Kafka's order, which determines the error for a batch with several faults: a single v2 batch with
+// an allowed codec, base offset, size, CRC, header, records.
 
 package import Basics
 package import Bytes
@@ -39,20 +38,21 @@ package struct InvalidBatchError: Error {
     package var kind: Kind
     package var message: String?
     package var faults: [Fault] = []
-    /// Whether the client learns the log start offset. In Kafka it does for errors of the log, not for those of earlier checks.
-    package var namesStart = false
+    /// Whether the response includes the log start offset. Kafka includes it for log errors but not for earlier checks.
+    package var includesLogStart = false
 }
 
-/// What the loop finds out at once about the batch for one partition.
+/// The result of validating a batch inline on the event loop.
 package enum CheckedBatch {
     case valid(RecordBatch, Partition)
-    /// The pool must validate it, since that takes long.
-    indirect case long(ByteSlice?, ProduceBatchValidator, Partition)
+    /// Too expensive for the event loop; validate it on the thread pool.
+    indirect case deferred(ByteSlice?, ProduceBatchValidator, Partition)
     indirect case failed(AppendFailure)
 
-    /// `budget` is what the request has left of `ProduceBatchValidator.briefBytesMax`.
+    /// `budget` is what the request has left of `ProduceBatchValidator.maxInlineBytes`.
     package init(
-        _ bytes: ByteSlice?, for index: Int32, of topic: TopicView, allowsZstd: Bool, budget: inout Int, _ context: LoopContext
+        _ bytes: ByteSlice?, for index: Int32, of topic: TopicView, allowsZstd: Bool, budget: inout Int,
+        context: LoopContext
     ) {
         guard !TopicName.isInternal(topic.name) else {
             self = .failed(.partition(topic.image.partitions[index] == nil ? .unknownPartition : .internalTopic))
@@ -65,15 +65,16 @@ package enum CheckedBatch {
             self = .failed(.partition(error))
             return
         }
-        let validator = ProduceBatchValidator(topic, partition: index, allowsZstd: allowsZstd, now: context.node.wallClock)
+        let validator = ProduceBatchValidator(
+            topic, partition: index, allowsZstd: allowsZstd, now: context.node.wallClock)
         do throws(InvalidBatchError) {
-            if let batch = try validator.validateBriefly(bytes, budget: &budget) {
+            if let batch = try validator.validateInline(bytes, budget: &budget) {
                 self = .valid(batch, replica)
             } else {
-                self = .long(bytes, validator, replica)
+                self = .deferred(bytes, validator, replica)
             }
         } catch {
-            self = .failed(AppendFailure(error, replica))
+            self = .failed(AppendFailure(error, replica: replica))
         }
     }
 }
@@ -81,14 +82,14 @@ package enum CheckedBatch {
 /// Validates batches for one partition. Any thread may call.
 package struct ProduceBatchValidator {
     /// Lower bound of `expansionLimit`.
-    static let expansionMin = 128 << 20
+    static let minExpansion = 128 << 20
 
     private let topic: TopicView
     private let index: Int32
     private let allowsZstd: Bool
     private let now: Timestamp
-    /// The records were taken when they were sent, and have waited since: no limit refuses them now.
-    var hasWaited = false
+    /// The records come from a delay log. They were accepted when produced, so no limit applies now.
+    var isFromDelayLog = false
 
     package init(_ topic: TopicView, partition: Int32, allowsZstd: Bool, now: Timestamp) {
         self.topic = topic
@@ -99,27 +100,29 @@ package struct ProduceBatchValidator {
 
     private var partition: TopicPartition { TopicPartition(topic.name, index) }
 
-    /// Bytes that a batch may have after decompression, since a few kilobytes can expand to gigabytes. Topics with large
-    /// batches allow four times their size.
-    private var expansionLimit: Int { max(ProduceBatchValidator.expansionMin, 4 * topic.configuration.messageBytesMax) }
+    /// Bytes that a batch may have after decompression, since a few kilobytes can expand to gigabytes. Topics with
+    /// large batches allow four times their size.
+    private var expansionLimit: Int { max(ProduceBatchValidator.minExpansion, 4 * topic.configuration.maxMessageBytes) }
 
-    /// Batches of this size or more, which somebody has to compress or decompress, delay the other connections of a loop too long.
-    private static let longMin = 128 << 10
+    /// Compressing or decompressing a batch of this size would block the event loop too long.
+    private static let offloadThresholdBytes = 128 << 10
 
-    /// Bytes that an event loop decompresses or compresses for all batches of one request, in some 20 ms.
-    package static let briefBytesMax = 4 << 20
+    /// Bytes that one request may compress or decompress on the event loop, about 20 ms of work.
+    package static let maxInlineBytes = 4 << 20
 
-    /// Bytes that an event loop decompresses of a batch of `count` bytes.
-    private static func briefExpansion(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
+    /// The inline decompression limit for a batch of `count` bytes.
+    private static func inlineExpansionLimit(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
 
-    /// Returns the batch as the log stores it. An event loop calls this, and gets nil for a batch that would take too long: the pool must
-    /// call `validate` for it. `budget` is what the request has left of `briefBytesMax`.
-    package func validateBriefly(_ records: ByteSlice?, budget: inout Int) throws(InvalidBatchError) -> RecordBatch? {
-        let batch = try single(records)
-        guard batch.header.compressionId != 0 || target(batch.header) != nil else { return try validate(batch, limit: nil)?.batch }
-        guard batch.bytes.count < ProduceBatchValidator.longMin, budget > 0 else { return nil }
-        let limit = ProduceBatchValidator.briefExpansion(batch.bytes.count)
-        // A batch that fails may have taken all.
+    /// Validates on the event loop and returns the batch to store. Returns nil if that is too expensive; call
+    /// `validate` on the thread pool instead. `budget` is the request's remaining share of `maxInlineBytes`.
+    package func validateInline(_ records: ByteSlice?, budget: inout Int) throws(InvalidBatchError) -> RecordBatch? {
+        let batch = try singleBatch(records)
+        guard batch.header.compressionId != 0 || target(batch.header) != nil else {
+            return try validate(batch, limit: nil)?.batch
+        }
+        guard batch.bytes.count < ProduceBatchValidator.offloadThresholdBytes, budget > 0 else { return nil }
+        let limit = ProduceBatchValidator.inlineExpansionLimit(batch.bytes.count)
+        // Charge the full limit first, because a failing batch may have used all of it.
         budget -= limit
         guard let found = try validate(batch, limit: limit) else { return nil }
         budget += limit - found.expandedCount
@@ -128,29 +131,31 @@ package struct ProduceBatchValidator {
 
     /// Returns the batch as the log stores it.
     package func validate(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
-        guard let found = try validate(try single(records), limit: nil) else {
+        guard let found = try validate(try singleBatch(records), limit: nil) else {
             preconditionFailure("only a brief validation ends early")
         }
         return found.batch
     }
 
-    /// The codec that the batch must get; nil if it has the right one.
+    /// The codec to recompress with, or nil if the batch already uses it.
     private func target(_ header: BatchHeader) -> CompressionType? {
-        guard let codec = topic.configuration.compression.codec, codec.rawValue != header.compressionId else { return nil }
+        guard let codec = topic.configuration.compression.codec, codec.rawValue != header.compressionId else {
+            return nil
+        }
         return codec
     }
 
-    /// A brief validation has a `limit` for the bytes that it decompresses, and returns nil if the batch takes too long.
+    /// With a decompression `limit`, returns nil if the batch is too expensive to validate inline.
     private func validate(
         _ batch: consuming RecordBatch, limit: Int?
     ) throws(InvalidBatchError) -> (batch: RecordBatch, expandedCount: Int)? {
         var batch = consume batch
-        let isBrief = limit != nil
+        let isInline = limit != nil
         if batch.header.baseOffset != .zero {
             throw InvalidBatchError(
                 kind: .invalid,
                 message: "The baseOffset of the record batch in the append to \(partition)"
-                    + " should be 0, but it is \(batch.header.baseOffset)", namesStart: true)
+                    + " should be 0, but it is \(batch.header.baseOffset)", includesLogStart: true)
         }
         try checkSize(batch.bytes.count)
         var rules = rules
@@ -159,13 +164,13 @@ package struct ProduceBatchValidator {
         do throws(BatchError) {
             found = try batch.validate(rules)
         } catch {
-            if isBrief, case .unreadable(.compression(.tooLarge)) = error { return nil }
+            if isInline, case .unreadable(.compression(.tooLarge)) = error { return nil }
             throw makeError(for: error)
         }
         try checkTimeType(batch.header)
         if let target = target(batch.header) {
-            if isBrief, found.expandedCount >= ProduceBatchValidator.longMin { return nil }
-            batch = try recompressed(batch, target)
+            if isInline, found.expandedCount >= ProduceBatchValidator.offloadThresholdBytes { return nil }
+            batch = try recompressed(batch, target: target)
             try checkSize(batch.bytes.count)
         }
         if topic.configuration.usesLogAppendTime {
@@ -173,14 +178,15 @@ package struct ProduceBatchValidator {
         } else {
             batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
         }
-        (batch.hasTtl, batch.hasDelay) = (found.hasTtl, found.hasDelay)
+        batch.hasTtl = found.hasTtl
+        batch.hasDelay = found.hasDelay
         return (batch, found.expandedCount)
     }
 
-    // MARK: Form
+    // MARK: Format
 
     /// Returns the only batch of the request for the partition.
-    private func single(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
+    private func singleBatch(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
         guard let bytes = records, bytes.count >= BatchHeader.logOverhead else {
             throw InvalidBatchError(kind: .invalid)
         }
@@ -207,35 +213,39 @@ package struct ProduceBatchValidator {
     }
 
     private func checkSize(_ count: Int) throws(InvalidBatchError) {
-        if count > topic.configuration.messageBytesMax, !hasWaited { throw InvalidBatchError(kind: .tooLarge) }
-        if count > topic.configuration.segmentBytes, !hasWaited { throw InvalidBatchError(kind: .largerThanSegment) }
+        if count > topic.configuration.maxMessageBytes, !isFromDelayLog { throw InvalidBatchError(kind: .tooLarge) }
+        if count > topic.configuration.segmentBytes, !isFromDelayLog {
+            throw InvalidBatchError(kind: .largerThanSegment)
+        }
     }
 
     /// Rejects batches with the timestamp type LogAppendTime where Kafka does: the topic decides the type.
     private func checkTimeType(_ header: BatchHeader) throws(InvalidBatchError) {
-        guard header.isLogAppendTime, topic.configuration.usesLogAppendTime || header.maxTimestamp == .none else { return }
-        let count = min(header.recordCount, Int32(clamping: RecordBatch.faultsMax))
+        guard header.isLogAppendTime, topic.configuration.usesLogAppendTime || header.maxTimestamp == .none else {
+            return
+        }
+        let count = min(header.recordCount, Int32(clamping: RecordBatch.maxFaults))
         throw InvalidBatchError(
             kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
             faults: (0..<count).map {
                 InvalidBatchError.Fault(
                     index: $0,
-                    message: "Invalid timestamp type in message. Producer should not set timestamp type to LogAppendTime.")
-            }, namesStart: true)
+                    message:
+                        "Invalid timestamp type in message. Producer should not set timestamp type to LogAppendTime.")
+            }, includesLogStart: true)
     }
 
     // MARK: Content
 
     private var rules: BatchRules {
         var rules = BatchRules()
-        guard !hasWaited else { return rules }
+        guard !isFromDelayLog else { return rules }
         rules.requiresKeys = topic.configuration.isCompacted
         rules.expansionLimit = expansionLimit
         if !topic.configuration.usesLogAppendTime {
-            // The default of `message.timestamp.before.max.ms` makes the lowest allowed time far negative; it is a limit all
-            // the same.
-            let low = now.milliseconds.subtractingReportingOverflow(topic.configuration.timestampBeforeMax)
-            let high = now.milliseconds.addingReportingOverflow(topic.configuration.timestampAfterMax)
+            // The default `message.timestamp.before.max.ms` gives a very negative lower bound, which still applies.
+            let low = now.milliseconds.subtractingReportingOverflow(topic.configuration.maxTimestampBefore)
+            let high = now.milliseconds.addingReportingOverflow(topic.configuration.maxTimestampAfter)
             rules.timestamps = (low.overflow ? .min : low.partialValue)...(high.overflow ? .max : high.partialValue)
         }
         return rules
@@ -246,18 +256,19 @@ package struct ProduceBatchValidator {
         case .unsupportedMagic(let magic):
             InvalidBatchError(kind: .corrupt, message: "Invalid magic found in record: \(magic)")
         case .wrongChecksum: InvalidBatchError(kind: .corrupt)
-        case .invalidHeader(let reason): InvalidBatchError(kind: .invalid, message: reason, namesStart: true)
+        case .invalidHeader(let reason): InvalidBatchError(kind: .invalid, message: reason, includesLogStart: true)
         case .unreadable(.compression(.tooLarge(let limit))):
             InvalidBatchError(
-                kind: .invalid, message: "The batch has more than \(limit) bytes after decompression.", namesStart: true)
+                kind: .invalid, message: "The batch has more than \(limit) bytes after decompression.",
+                includesLogStart: true)
         case .unreadable(.compression), .unreadable(.unknownCompression):
-            InvalidBatchError(kind: .codec, namesStart: true)
-        case .unreadable(let error): InvalidBatchError(kind: .invalid, message: "\(error)", namesStart: true)
+            InvalidBatchError(kind: .codec, includesLogStart: true)
+        case .unreadable(let error): InvalidBatchError(kind: .invalid, message: "\(error)", includesLogStart: true)
         case .invalidRecords(let faults, let count): makeError(for: faults, count: count)
         }
     }
 
-    /// Returns the error of the batch with those of its records (KIP-467). A wrong timestamp counts before a missing key.
+    /// Builds the batch error with per-record errors (KIP-467). A bad timestamp takes precedence over a missing key.
     private func makeError(for faults: [InvalidRecord], count: Int) -> InvalidBatchError {
         let isTime = faults.contains { fault in
             if case .timestampOutOfRange = fault.kind { true } else { false }
@@ -266,7 +277,7 @@ package struct ProduceBatchValidator {
         guard !isTime else {
             return InvalidBatchError(
                 kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
-                faults: named, namesStart: true)
+                faults: named, includesLogStart: true)
         }
         let first = faults.prefix(3).map {
             "RecordError(batchIndex=\($0.batchIndex), message='\($0.message(partition))')"
@@ -275,20 +286,20 @@ package struct ProduceBatchValidator {
             kind: .invalid,
             message: "One or more records have been rejected due to \(count) record errors in"
                 + " total, and only showing the first three errors at most: [\(first.joined(separator: ", "))]",
-            faults: named, namesStart: true)
+            faults: named, includesLogStart: true)
     }
 
-    // MARK: Changes
+    // MARK: Recompression
 
     private func recompressed(
-        _ batch: RecordBatch, _ target: CompressionType
+        _ batch: RecordBatch, target: CompressionType
     ) throws(InvalidBatchError) -> RecordBatch {
         do {
             let bytes = try batch.recompressed(target, level: level(target), expansionLimit: expansionLimit)
             guard let made = RecordBatch(bytes) else { throw InvalidBatchError(kind: .codec) }
             return made
         } catch {
-            throw InvalidBatchError(kind: .codec, message: "\(error)", namesStart: true)
+            throw InvalidBatchError(kind: .codec, message: "\(error)", includesLogStart: true)
         }
     }
 

@@ -1,5 +1,5 @@
-// Reads record batches of some partitions. A read that finds fewer bytes than the client waits for is parked until a partition has
-// more, or until its time is up. It uses no thread meanwhile.
+// The protocol-independent part of a fetch. If fewer than the minimum bytes are available, the read is parked, without
+// holding a thread, until a partition grows or the wait expires.
 
 import Basics
 import Environment
@@ -7,9 +7,9 @@ import Log
 import Metadata
 import Replication
 
-/// The side of a read that speaks the client's protocol.
+/// The protocol-specific side of a read.
 package protocol ReadClient: AnyObject {
-    /// What to read. It is asked before each attempt, since leaders and rights change.
+    /// The partitions to read. Called before each attempt, because leaders and permissions change.
     func sources() -> [PartitionReader.Source]
     /// Gets one result for each source, unless the client has gone.
     func finish(_ results: [PartitionRead])
@@ -20,61 +20,65 @@ package final class ReadOperation {
     private enum State {
         /// Parked, or in a read on the loop.
         case waiting
-        /// The pool reads. `isLast`: the read finishes the operation, however little it finds.
+        /// Reading on the thread pool. If `isLast`, the operation finishes regardless of how much is found.
         case readingOnPool(isLast: Bool)
         case complete
     }
 
-    /// Time after which a follower learns of a higher high watermark without records. With many records it comes with the next ones, and
-    /// costs no response of its own.
+    /// How long to wait before sending a follower a new high watermark without records. Under load it piggybacks on the
+    /// next records instead.
     private static let highWatermarkDelay = Duration.milliseconds(2)
 
-    /// A read of so many partitions that wait for the bucket gathers their records for a while, unless it has enough or others have some.
-    /// Else each piece would cause a read of all partitions, a response and a request.
-    private static let gathering = (partitionsMin: 200, delayForEach: Duration.microseconds(30), bytesMax: 1 << 20)
+    /// When this many partitions await remote storage, the read accumulates their records briefly, unless it has enough
+    /// or local records exist. Otherwise each downloaded chunk would cause a read of all partitions and a round trip.
+    private static let remoteBatching = (partitionsMin: 200, delayForEach: Duration.microseconds(30), bytesMax: 1 << 20)
 
     private let context: LoopContext
     private let caller: any Caller
     private let client: any ReadClient
     private let limit: PartitionReader.Limit
-    private let bytesMin: Int
-    private let bytesMax: Int
+    private let minBytes: Int
+    private let maxBytes: Int
     /// End of the time that the client waits.
     private let deadline: Instant
     private var timer: TimerToken?
     private var highWatermarkTimer: TimerToken?
-    /// A higher high watermark finishes the read of a follower from now on, also without records.
+    /// Whether a higher high watermark alone now completes a follower's fetch.
     private var sendsHighWatermark = false
-    private var gatheringTimer: TimerToken?
-    private var hasGathered = false
+    private var remoteBatchingTimer: TimerToken?
+    private var hasWaitedForRemote = false
     private var watches: [(partition: Partition, token: Partition.WatchToken)] = []
     private var state = State.waiting
 
-    /// Reads at most `bytesMax`, and waits up to `waitMs` for `bytesMin`.
+    /// Reads at most `maxBytes`, and waits up to `waitMs` for `minBytes`.
     package static func start(
-        _ context: LoopContext, for caller: any Caller, _ client: any ReadClient, limit: PartitionReader.Limit, bytesMin: Int,
-        bytesMax: Int, waitMs: Int32
+        _ context: LoopContext, for caller: any Caller, client: any ReadClient, limit: PartitionReader.Limit,
+        minBytes: Int,
+        maxBytes: Int, waitMs: Int32
     ) {
-        ReadOperation(context, caller, client, limit, bytesMin, bytesMax, waitMs).read(isLast: waitMs <= 0)
+        ReadOperation(
+            context, caller: caller, client: client, limit: limit, minBytes: minBytes, maxBytes: maxBytes,
+            waitMs: waitMs
+        ).read(isLast: waitMs <= 0)
     }
 
     private init(
-        _ context: LoopContext, _ caller: any Caller, _ client: any ReadClient, _ limit: PartitionReader.Limit,
-        _ bytesMin: Int, _ bytesMax: Int, _ waitMs: Int32
+        _ context: LoopContext, caller: any Caller, client: any ReadClient, limit: PartitionReader.Limit,
+        minBytes: Int, maxBytes: Int, waitMs: Int32
     ) {
         self.context = context
         self.caller = caller
         self.client = client
         self.limit = limit
-        self.bytesMin = min(bytesMin, bytesMax, PartitionReader.coldBytesMax)
-        self.bytesMax = bytesMax
+        self.minBytes = min(minBytes, maxBytes, PartitionReader.maxColdBytes)
+        self.maxBytes = maxBytes
         deadline = context.loop.now + .milliseconds(Int64(max(0, waitMs)))
     }
 
-    /// Reads all partitions: on the loop if all data is in memory, else on the pool, where a read may wait for the disk. `isLast`:
-    /// the read finishes the operation, however little it finds.
+    /// Reads all partitions, on the event loop if the data is in memory and otherwise on the thread pool. If `isLast`,
+    /// the operation finishes regardless of how much is found.
     private func read(isLast: Bool, afterAppend: Bool = false) {
-        guard caller.canBeAnswered else { return stop() }
+        guard caller.canRespond else { return stop() }
         switch state {
         case .waiting: break
         case .readingOnPool(let wasLast):
@@ -82,17 +86,19 @@ package final class ReadOperation {
             return
         case .complete: return
         }
-        let reader = PartitionReader(sources: client.sources(), limit: limit, bytesMax: bytesMax, logger: context.logger)
-        if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch) {
+        let reader = PartitionReader(
+            sources: client.sources(), limit: limit, maxBytes: maxBytes, logger: context.logger)
+        if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch)
+        {
             for index in results.indices {
-                if let ahead = results[index].ahead { context.node.environment.pool.run { ahead.begin() } }
+                if let ahead = results[index].readAhead { context.node.environment.pool.run { ahead.begin() } }
             }
             return finishOrPark(results, isLast: isLast)
         }
         state = .readingOnPool(isLast: isLast)
         caller.runOnPool({ reader.read(.mayBlock) ?? [] }) { results in
             guard case .readingOnPool(let isLast) = self.state else { return }
-            guard self.caller.canBeAnswered else { return self.stop() }
+            guard self.caller.canRespond else { return self.stop() }
             self.state = .waiting
             self.finishOrPark(results, isLast: isLast)
         }
@@ -101,29 +107,34 @@ package final class ReadOperation {
     private func finishOrPark(_ results: [PartitionRead], isLast: Bool) {
         var available = 0
         var isUrgent = isLast || results.isEmpty
-        // By index: a copy of a result costs more than all that is done with it.
+        // Iterate by index, because copying a result costs more than the loop body.
         for index in results.indices {
-            available += results[index].availableCount
+            available += results[index].availableBytes
             isUrgent = isUrgent || results[index].isUrgent || sendsHighWatermark && results[index].hasNewHighWatermark
         }
-        if !isUrgent, !hasGathered, results.count >= ReadOperation.gathering.partitionsMin, gathers(results) {
+        if !isUrgent, !hasWaitedForRemote, results.count >= ReadOperation.remoteBatching.partitionsMin,
+            waitsForRemoteRecords(results)
+        {
             return park(results, watchesBucket: false)
         }
-        guard isUrgent || available >= bytesMin else { return park(results, watchesBucket: true) }
+        guard isUrgent || available >= minBytes else { return park(results, watchesBucket: true) }
         stop()
         client.finish(results)
     }
 
-    /// Returns whether the read waits for more records from the bucket. A timer repeats it then.
-    private func gathers(_ results: [PartitionRead]) -> Bool {
-        let awaitedCount = results.indices.count { results[$0].awaited != .none }
-        guard awaitedCount >= ReadOperation.gathering.partitionsMin,
-            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.gathering.bytesMax,
-            results.indices.allSatisfy({ results[$0].isFromBucket || results[$0].availableCount == 0 })
+    /// Returns whether to wait for more remote records, and if so schedules another read.
+    private func waitsForRemoteRecords(_ results: [PartitionRead]) -> Bool {
+        let awaitedCount = results.indices.count { results[$0].pendingRemoteOffset != .none }
+        guard awaitedCount >= ReadOperation.remoteBatching.partitionsMin,
+            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.remoteBatching.bytesMax,
+            results.indices.allSatisfy({ results[$0].isFromBucket || results[$0].availableBytes == 0 })
         else { return false }
-        guard gatheringTimer == nil else { return true }
-        gatheringTimer = context.loop.schedule(at: context.loop.now + ReadOperation.gathering.delayForEach * awaitedCount) {
-            (self.gatheringTimer, self.hasGathered) = (nil, true)
+        guard remoteBatchingTimer == nil else { return true }
+        remoteBatchingTimer = context.loop.schedule(
+            at: context.loop.now + ReadOperation.remoteBatching.delayForEach * awaitedCount
+        ) {
+            self.remoteBatchingTimer = nil
+            self.hasWaitedForRemote = true
             self.caller.resumeWork { self.read(isLast: false) }
         }
         return true
@@ -162,13 +173,14 @@ package final class ReadOperation {
         }
         for index in results.indices {
             guard watchesBucket || !results[index].isFromBucket, let replica = results[index].replica else { continue }
-            let awaited = results[index].awaited
+            let awaited = results[index].pendingRemoteOffset
             let token =
-                results[index].follows.map { follows in
-                    replica.watchForReplica(at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
+                results[index].followerState.map { follows in
+                    replica.watchForReplica(
+                        at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
                 } ?? replica.watch(above: results[index].highWatermark, notify: wake)
             if let token { watches.append((replica, token)) }
-            guard token != nil, awaited == .none || !replica.log.isAtHand(awaited) else {
+            guard token != nil, awaited == .none || !replica.log.isLocallyAvailable(awaited) else {
                 // The partition has grown since it was read, or the bucket has sent its records.
                 stopWatching()
                 return wake()
@@ -186,7 +198,9 @@ package final class ReadOperation {
         stopWatching()
         if let timer { context.loop.cancel(timer) }
         if let highWatermarkTimer { context.loop.cancel(highWatermarkTimer) }
-        if let gatheringTimer { context.loop.cancel(gatheringTimer) }
-        (timer, highWatermarkTimer, gatheringTimer) = (nil, nil, nil)
+        if let remoteBatchingTimer { context.loop.cancel(remoteBatchingTimer) }
+        timer = nil
+        highWatermarkTimer = nil
+        remoteBatchingTimer = nil
     }
 }

@@ -1,5 +1,5 @@
-// The usual append: one valid batch for one partition, with nothing to ask or to split before the log takes it. It needs this one object,
-// and no list and no closure of its own. `AppendOperation` does all others.
+// The produce fast path: one valid batch for one partition, with no transaction check or delayed records. It needs only
+// this object, without arrays or stored closures. `AppendOperation` handles all other cases.
 
 import Basics
 package import Environment
@@ -9,7 +9,7 @@ package import Replicas
 package import Replication
 import Synchronization
 
-/// The one who waits for a `SingleAppend`.
+/// Receives the outcome of a `SingleAppend`.
 package protocol SingleAppendCaller: Caller {
     /// Called once, in the loop of the caller.
     func finish(_ append: SingleAppend, with outcome: AppendOutcome)
@@ -25,9 +25,9 @@ package final class SingleAppend: Sendable {
 
     package let topic: TopicView
     package let partition: Int32
-    /// -1: the in-sync replicas must have the batch; 1 and 0: the leader.
+    /// -1 waits for the in-sync replicas; 1 and 0 only for the leader.
     package let acks: Int16
-    /// For how long the client should send nothing, since a disk gets full.
+    /// How long to throttle the client because a disk is filling up.
     package let throttleTime: Duration
     private let timeoutMs: Int32
     private let appendTime: Timestamp
@@ -36,27 +36,33 @@ package final class SingleAppend: Sendable {
     /// Only `loop` takes the lock.
     private let stage = Mutex(Stage.queued)
 
-    /// Queues `batch` in the append lane. Returns false, and does nothing, if it is of a transaction, or has a delay or an expiry.
+    /// Queues `batch` for appending. Returns false, doing nothing, if it is transactional or has a delay or TTL.
     package static func start(
         _ batch: RecordBatch, to replica: Partition, of topic: TopicView, acks: Int16, timeoutMs: Int32,
         for caller: any SingleAppendCaller, on loop: any EventLoop
     ) -> Bool {
         guard !batch.header.isTransactional, !batch.hasDelay, !batch.hasTtl else { return false }
-        let append = SingleAppend(batch, replica, topic, acks, timeoutMs, caller, loop)
+        let append = SingleAppend(
+            batch, replica: replica, topic: topic, acks: acks, timeoutMs: timeoutMs, caller: caller, loop: loop)
         replica.append(AppendRequest(batch, acks: acks) { append.handle($0) }, on: loop)
         return true
     }
 
     private init(
-        _ batch: RecordBatch, _ replica: Partition, _ topic: TopicView, _ acks: Int16, _ timeoutMs: Int32,
-        _ caller: any SingleAppendCaller, _ loop: any EventLoop
+        _ batch: RecordBatch, replica: Partition, topic: TopicView, acks: Int16, timeoutMs: Int32,
+        caller: any SingleAppendCaller, loop: any EventLoop
     ) {
-        (self.topic, partition, self.acks, self.timeoutMs) = (topic, replica.id.partition, acks, timeoutMs)
-        (throttleTime, appendTime) = (replica.folder.throttleProducer(), batch.appendTime)
-        (self.loop, self.caller) = (loop, Confined(caller, to: loop))
+        self.topic = topic
+        partition = replica.id.partition
+        self.acks = acks
+        self.timeoutMs = timeoutMs
+        throttleTime = replica.directory.throttleProducer()
+        appendTime = batch.appendTime
+        self.loop = loop
+        self.caller = Confined(caller, to: loop)
     }
 
-    /// On any thread. The end may overtake the word that the batch is parked.
+    /// May be called from any thread, so `.done` can arrive before `.parked`.
     private func handle(_ progress: AppendProgress) {
         guard loop.isInside else { return loop.post { self.handle(progress) } }
         switch progress {
@@ -67,12 +73,14 @@ package final class SingleAppend: Sendable {
 
     private func startWaiting() {
         guard case .queued = stage.withLock({ $0 }) else { return }
-        caller.value.waitsForOthers()
-        let timer = loop.schedule(at: loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { self.finish(.failed(.timedOut)) }
+        caller.value.markWaiting()
+        let timer = loop.schedule(at: loop.now + .milliseconds(Int64(max(0, timeoutMs)))) {
+            self.finish(.failed(.timedOut))
+        }
         stage.withLock { $0 = .waiting(timer) }
     }
 
-    /// The first outcome counts.
+    /// Ignores all but the first outcome.
     private func finish(_ outcome: AppendOutcome) {
         switch stage.withLock({ exchange(&$0, with: .finished) }) {
         case .queued: break

@@ -1,20 +1,21 @@
-// A regular expression of Java, run by PCRE2. Both agree on what people write in rules for names; what they read differently is refused.
+// Java regular expressions, executed by PCRE2. The two agree on the syntax commonly used in name mapping rules;
+// constructs that they interpret differently are rejected.
 
 import CPcre2
 
 /// Any thread may use it.
 @safe
 package final class JavaPattern: Sendable {
-    /// An expression that takes more steps matches nothing.
+    /// Matching fails after this many steps.
     private static let stepLimit: UInt32 = 1_000_000
 
     // Safety: the library only reads it after `init`.
     nonisolated(unsafe) private let code: OpaquePointer
     package let groupCount: Int
 
-    /// Without `refusesSets` the expression means what PCRE2 reads, as in RabbitMQ.
-    package init(_ text: String, refusesSets: Bool = true) throws(NamePatternProblem) {
-        if refusesSets { try JavaPattern.requireSameMeaning(text) }
+    /// If `rejectsSetOperations` is false, the expression has plain PCRE2 semantics, as in RabbitMQ.
+    package init(_ text: String, rejectsSetOperations: Bool = true) throws(NamePatternProblem) {
+        if rejectsSetOperations { try JavaPattern.rejectSetOperations(text) }
         let pattern = Array(text.utf8)
         var code: OpaquePointer?
         var problem: Int32 = 0
@@ -26,7 +27,8 @@ package final class JavaPattern: Sendable {
         }
         guard let code = unsafe code else {
             throw NamePatternProblem(
-                reason: "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
+                reason:
+                    "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
         }
         var count: UInt32 = 0
         _ = unsafe pcre2_pattern_info_8(code, UInt32(clamping: PCRE2_INFO_CAPTURECOUNT), &count)
@@ -36,8 +38,8 @@ package final class JavaPattern: Sendable {
 
     deinit { unsafe pcre2_code_free_8(code) }
 
-    /// Java reads a class in a class, and `&&` between classes, as sets. PCRE2 takes them for characters.
-    private static func requireSameMeaning(_ text: String) throws(NamePatternProblem) {
+    /// Rejects nested character classes and `&&`, which are set operations in Java but literals in PCRE2.
+    private static func rejectSetOperations(_ text: String) throws(NamePatternProblem) {
         var isInClass = false
         var before: Unicode.Scalar?
         var rest = text.unicodeScalars[...]
@@ -57,17 +59,21 @@ package final class JavaPattern: Sendable {
         }
     }
 
-    /// Returns the first match in `text` from the byte at `start` on: its range, and that of each group. `isWhole` tells that it must
-    /// begin there and reach to the end.
-    package func match(_ text: [UInt8], from start: Int = 0, isWhole: Bool = false) throws(NamePatternProblem) -> [Range<Int>?]? {
-        guard let context = unsafe pcre2_match_context_create_8(nil) else { throw NamePatternProblem(reason: "there is no memory") }
+    /// Returns the byte ranges of the first match at or after `start` and of each capture group. With `isAnchored`, the
+    /// match must span from `start` to the end.
+    package func match(_ text: [UInt8], from start: Int = 0, isAnchored: Bool = false) throws(NamePatternProblem)
+        -> [Range<Int>?]?
+    {
+        guard let context = unsafe pcre2_match_context_create_8(nil) else {
+            throw NamePatternProblem(reason: "there is no memory")
+        }
         defer { unsafe pcre2_match_context_free_8(context) }
         guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else {
             throw NamePatternProblem(reason: "there is no memory")
         }
         defer { unsafe pcre2_match_data_free_8(data) }
         _ = unsafe pcre2_set_match_limit_8(context, JavaPattern.stepLimit)
-        let options = isWhole ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0
+        let options = isAnchored ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0
         // Safety: the library reads the text during the call only, and the ranges live as long as `data`.
         let result = unsafe text.withUnsafeBufferPointer {
             unsafe pcre2_match_8(code, $0.baseAddress, $0.count, start, options, data, context)
@@ -78,7 +84,7 @@ package final class JavaPattern: Sendable {
         }
         return (0...groupCount).map { group in
             let (low, high) = unsafe (ends[2 * group], ends[2 * group + 1])
-            // A group that took no part is at -1.
+            // Unmatched groups have offset -1.
             return 0 <= low && low <= high && high <= text.count ? low..<high : nil
         }
     }

@@ -1,23 +1,23 @@
-// What takes RE2 long to compile, counted before it begins: its time grows with the square of the places where a match can go two
-// ways, and each Unicode class is hundreds of ranges. Counted repetitions are copies of what they repeat.
+// Estimates RE2's compilation cost in advance. Compile time is quadratic in the number of branch points, each Unicode
+// class expands to hundreds of ranges, and counted repetitions copy their operand.
 
-/// Reads an expression only as far as the weight needs it. RE2 says what is malformed.
-struct PatternWeight {
-    /// The greatest weight of an expression, which takes up to a tenth of a second to compile.
+/// Parses only enough to estimate the cost. RE2 reports syntax errors.
+struct PatternCost {
+    /// The maximum allowed cost, which takes up to 100 ms to compile.
     static let max = 2000
-    private static let ofUnicodeClass = 50
+    private static let unicodeClassCost = 50
 
-    /// The weight of what was read.
+    /// The cost accumulated so far.
     private(set) var total = 0
-    /// The weight of what a repetition would repeat.
+    /// The cost of the operand that a following repetition would apply to.
     private var last = 0
-    /// `total` at the begin of each open group.
+    /// The value of `total` at the start of each open group.
     private var groups: [Int] = []
     private var rest: String.UnicodeScalarView.SubSequence
 
     init(_ text: String) {
         rest = text.unicodeScalars[...]
-        while total <= PatternWeight.max, let scalar = rest.popFirst() {
+        while total <= PatternCost.max, let scalar = rest.popFirst() {
             switch scalar {
             case "\\": readEscape()
             case "[": readClass()
@@ -30,12 +30,12 @@ struct PatternWeight {
         }
     }
 
-    private mutating func add(_ weight: Int) {
-        total += weight
-        last += weight
+    private mutating func add(_ cost: Int) {
+        total += cost
+        last += cost
     }
 
-    /// Flags alone, as `(?i)`, are no group: a repetition behind them is for what stands before.
+    /// A flags-only construct such as `(?i)` is not a group; a repetition after it applies to the preceding operand.
     private mutating func openGroup() {
         guard rest.first == "?" else { return groups.append(total) }
         rest = rest.dropFirst().drop { "imsU-".unicodeScalars.contains($0) }
@@ -44,14 +44,14 @@ struct PatternWeight {
 
     private mutating func readEscape() {
         switch rest.popFirst() {
-        case "p", "P": total += PatternWeight.ofUnicodeClass
+        case "p", "P": total += PatternCost.unicodeClassCost
         case "Q":
             while !rest.isEmpty, !rest.starts(with: "\\E".unicodeScalars) { rest.removeFirst() }
         default: break
         }
     }
 
-    /// The signs in a class stand for themselves, and so does a `]` at its begin.
+    /// Metacharacters are literal inside a character class, as is a leading `]`.
     private mutating func readClass() {
         last = 0
         if rest.first == "^" { rest.removeFirst() }

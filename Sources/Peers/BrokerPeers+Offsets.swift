@@ -10,11 +10,12 @@ package enum LogEdge: Int64, Sendable {
     case end = -1
     /// The last offset that the bucket has without a hole (KIP-1005).
     case lastUploaded = -5
-    /// Only Martlet has these two. The response has a `LogBeginning`: at the first segment of the leader, or at the one with the first record that
-    /// is not in the bucket.
+    /// Only Martlet has these two. The response has a `LogBeginning`: at the first segment of the leader, or at the one
+    /// with the first record that is not in the bucket.
     case firstBeginning = -100
     case lastBeginning = -101
-    /// Only Martlet has it. The leader uploads its records at once, and responds with the number that the bucket still lacks.
+    /// Only Martlet has it. The leader uploads its records at once, and responds with the number that the bucket still
+    /// lacks.
     case flushToBucket = -102
 }
 
@@ -25,38 +26,46 @@ package struct PeerOffset: Sendable {
     package var offset: Offset?
     package var epoch: LeaderEpoch
 
-    package init(_ code: ErrorCode, _ offset: Offset? = nil, epoch: LeaderEpoch = .none) {
-        (self.code, self.offset, self.epoch) = (code, offset, epoch)
+    package init(_ code: ErrorCode, offset: Offset? = nil, epoch: LeaderEpoch = .none) {
+        self.code = code
+        self.offset = offset
+        self.epoch = epoch
     }
 }
 
 extension BrokerPeers {
     /// Asks the leaders of `partitions`. Those without a leader that has responded are not in the result.
     package func find(
-        _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration, then: @escaping ([TopicPartition: PeerOffset]) -> Void
+        _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration,
+        completion: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
         var byLeader: [NodeId: [TopicPartition]] = [:]
-        for partition in partitions { if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) } }
-        guard !byLeader.isEmpty else { return then([:]) }
-        var (all, remaining) = ([TopicPartition: PeerOffset](), byLeader.count)
+        for partition in partitions {
+            if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) }
+        }
+        guard !byLeader.isEmpty else { return completion([:]) }
+        var all: [TopicPartition: PeerOffset] = [:]
+        var remaining = byLeader.count
         for (leader, asked) in byLeader.sorted(by: { $0.key < $1.key }) {
             find(edge, of: asked, at: leader, timeout: timeout) { found in
                 all.merge(found) { first, _ in first }
                 remaining -= 1
-                if remaining == 0 { then(all) }
+                if remaining == 0 { completion(all) }
             }
         }
     }
 
-    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too. For a partition in `epochs` only its leader in that epoch does.
+    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too. For a
+    /// partition in `epochs` only its leader in that epoch does.
     package func find(
         _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false,
         epochs: [TopicPartition: LeaderEpoch] = [:], timeout: Duration,
-        then: @escaping ([TopicPartition: PeerOffset]) -> Void
+        completion: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
         let request = ListOffsetsRequest {
             $0.replicaId = ofAnyReplica ? -2 : -1
-            $0.topics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }.map { topic, partitions in
+            $0.topics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }.map {
+                topic, partitions in
                 ListOffsetsRequest.ListOffsetsTopic {
                     $0.name = topic
                     $0.partitions = partitions.map { partition in
@@ -69,16 +78,16 @@ extension BrokerPeers {
                 }
             }
         }
-        ask(broker, request, .replicas, timeout: timeout) { response in
+        send(broker, request: request, lane: .replicas, timeout: timeout) { response in
             var found: [TopicPartition: PeerOffset] = [:]
             for topic in response?.topics ?? [] {
                 for result in topic.partitions {
                     let offset = result.errorCode.isError || result.offset < 0 ? nil : Offset(result.offset)
                     found[TopicPartition(topic.name, result.partitionIndex)] =
-                        PeerOffset(result.errorCode, offset, epoch: LeaderEpoch(result.leaderEpoch))
+                        PeerOffset(result.errorCode, offset: offset, epoch: LeaderEpoch(result.leaderEpoch))
                 }
             }
-            then(found)
+            completion(found)
         }
     }
 }

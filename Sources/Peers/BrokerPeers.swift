@@ -1,10 +1,10 @@
-// The one way in which a broker asks another one, or itself: who leads a partition or coordinates a key, where that broker is, and what
-// it responds.
+// The one way in which a broker asks another one, or itself: who leads a partition or coordinates a key, where that
+// broker is, and what it responds.
 //
-// The rule for retries: a question is sent once, and without a response the caller gets nil. Only the caller knows whether the question may
-// be repeated, and until when. It waits for the next delay of its `Backoff`, without jitter, and then finds the leader again, since another
-// broker may lead by then. After a success the delay is the lowest again. AMQP's mail, which goes to a broker and not to a leader,
-// has its own delays (`Amqp/Mail/Mailroom`).
+// The rule for retries: a question is sent once, and without a response the caller gets nil. Only the caller knows
+// whether the question may be repeated, and until when. It waits for the next delay of its `Backoff`, without jitter,
+// and then finds the leader again, since another broker may lead by then. After a success the delay is the lowest
+// again. AMQP's mail, which goes to a broker and not to a leader, has its own delays (`Amqp/Mail/Mailroom`).
 //
 // Owner: one loop.
 
@@ -27,7 +27,10 @@ package final class BrokerPeers {
         of nodeId: NodeId, on loop: any EventLoop, listener: String, network: any Network, clientId: String,
         image: @escaping () -> ClusterImage
     ) {
-        (self.nodeId, self.loop, self.listener, self.image) = (nodeId, loop, listener, image)
+        self.nodeId = nodeId
+        self.loop = loop
+        self.listener = listener
+        self.image = image
         connections = NodePeers(on: loop, network: network, clientId: clientId)
     }
 
@@ -50,14 +53,19 @@ package final class BrokerPeers {
     }
 
     /// Sends `request` to `broker`. If that is this one, `here` handles the request in place of the listener.
-    package func ask<Request: RequestMessage>(
-        _ broker: NodeId?, _ request: Request, _ lane: NodePeers.Lane, timeout: Duration, requiresAllFields: Bool = false,
-        here: ((Request, @escaping (Request.Response) -> Void) -> Void)? = nil, then: @escaping (Request.Response?) -> Void
+    package func send<Request: RequestMessage>(
+        _ broker: NodeId?, request: Request, lane: NodePeers.Lane, timeout: Duration, requiresAllFields: Bool = false,
+        here: ((Request, @escaping (Request.Response) -> Void) -> Void)? = nil,
+        completion: @escaping (Request.Response?) -> Void
     ) {
-        if broker == nodeId, let here { return here(request, then) }
-        guard let broker, let endpoint = image().brokers[broker]?.endpoint(listener) else { return loop.runNext { then(nil) } }
+        if broker == nodeId, let here { return here(request, completion) }
+        guard let broker, let endpoint = image().brokers[broker]?.endpoint(listener) else {
+            return loop.runNext { completion(nil) }
+        }
         let address = SocketAddress(host: endpoint.host, port: endpoint.port)
-        connections.send(request, to: address, lane, timeout: timeout, requiresAllFields: requiresAllFields) { then(try? $0.get()) }
+        connections.send(request, to: address, lane: lane, timeout: timeout, requiresAllFields: requiresAllFields) {
+            completion(try? $0.get())
+        }
     }
 
     /// Questions in flight get no response.

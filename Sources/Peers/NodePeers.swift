@@ -1,5 +1,5 @@
-// Connections to other nodes: one channel for each address and lane, opened when it is needed and again after it has closed. A
-// request can wait long behind a fetch on the same connection, so each purpose has its own lane.
+// Connections to other nodes: one channel for each address and lane, opened when it is needed and again after it has
+// closed. A request can wait long behind a fetch on the same connection, so each purpose has its own lane.
 //
 // Owner: one loop. The caller must leave a delay between attempts.
 
@@ -16,8 +16,8 @@ package final class NodePeers {
         case quorum
         /// Requests to the active controller.
         case controller
-        /// Forwarded requests of clients. A response may wait for the controller's own log directories, and heartbeats must not
-        /// wait behind it.
+        /// Forwarded requests of clients. A response may wait for the controller's own log directories, and heartbeats
+        /// must not wait behind it.
         case forwarding
         /// Requests to other replicas of a partition.
         case replicas
@@ -58,17 +58,18 @@ package final class NodePeers {
         self.settings = settings
     }
 
-    /// Sends `request`; `completion` runs once, after this call has returned. With `requiresAllFields` the request fails if the peer's
-    /// version lacks one of its fields, and with `carriedKey` if the peer lacks that API.
+    /// Sends `request`; `completion` runs once, after this call has returned. With `requiresAllFields` the request
+    /// fails if the peer's version lacks one of its fields, and with `carriedKey` if the peer lacks that API.
     package func send<Request: RequestMessage>(
-        _ request: Request, to address: SocketAddress, _ lane: Lane, timeout: Duration, requiresAllFields: Bool = false,
+        _ request: Request, to address: SocketAddress, lane: Lane, timeout: Duration, requiresAllFields: Bool = false,
         carriedKey: ApiKey? = nil, completion: @escaping (Result<Request.Response, ChannelError>) -> Void
     ) {
         guard !isClosed else {
             return loop.runNext { completion(.failure(.closed(address, .closedHere))) }
         }
         channel(Key(address: address, lane: lane)).send(
-            request, timeout: timeout, requiresAllFields: requiresAllFields, carriedKey: carriedKey, completion: completion)
+            request, timeout: timeout, requiresAllFields: requiresAllFields, carriedKey: carriedKey,
+            completion: completion)
     }
 
     private func channel(_ key: Key) -> Channel {
@@ -86,7 +87,7 @@ package final class NodePeers {
     }
 
     /// Closes the connection for `lane`. Its requests fail, and those that the peer has not received never arrive.
-    package func close(_ address: SocketAddress, _ lane: Lane) { channels[Key(address: address, lane: lane)]?.close() }
+    package func close(_ address: SocketAddress, lane: Lane) { channels[Key(address: address, lane: lane)]?.close() }
 
     /// Closes all connections. Requests in flight fail.
     package func close() {

@@ -11,9 +11,9 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
     private var matches: [QuotaClient: QuotaRules.Match?] = [:]
     private var meters = MeterTable<QuotaClient, Meter>()
 
-    private static var matchesMax: Int { 10_000 }
+    private static var maxMatches: Int { 10_000 }
 
-    package init(_ kind: QuotaKind, _ window: QuotaWindow) {
+    package init(_ kind: QuotaKind, window: QuotaWindow) {
         self.kind = kind
         self.window = window
     }
@@ -21,23 +21,24 @@ package struct ClientQuota<Meter: QuotaMeter>: Sendable {
     /// Replaces the limits. What clients have used stays counted.
     package mutating func setRules(_ rules: QuotaRules) {
         guard rules != self.rules else { return }
-        (self.rules, matches) = (rules, [:])
+        self.rules = rules
+        matches = [:]
     }
 
     private mutating func match(_ client: QuotaClient) -> QuotaRules.Match? {
         if let known = matches[client] { return known }
-        if matches.count >= ClientQuota.matchesMax { matches = [:] }
-        let match = rules.match(kind, client)
+        if matches.count >= ClientQuota.maxMatches { matches = [:] }
+        let match = rules.match(kind, client: client)
         matches[client] = .some(match)
         return match
     }
 
     /// Runs `body` with the meter and the limit of `client`; returns nil if it has no limit.
     private mutating func use<Result>(
-        _ client: QuotaClient, at now: Instant, _ body: (inout Meter, Double) -> Result
+        _ client: QuotaClient, at now: Instant, body: (inout Meter, Double) -> Result
     ) -> Result? {
         guard let match = match(client) else { return nil }
-        return meters.use(match.sharedBy, limit: match.limit, at: now, window) { body(&$0, match.limit) }
+        return meters.use(match.sharedBy, limit: match.limit, at: now, window: window) { body(&$0, match.limit) }
     }
 }
 
@@ -46,24 +47,24 @@ extension ClientQuota where Meter == SampledRate {
     package mutating func record(_ amount: Double, of client: QuotaClient, at now: Instant) -> Duration {
         let window = window
         return use(client, at: now) { meter, limit in
-            meter.record(amount, at: now, window)
-            return meter.delay(limit: limit, at: now, window)
+            meter.record(amount, at: now, window: window)
+            return meter.delay(limit: limit, at: now, window: window)
         } ?? .zero
     }
 
-    /// Counts `amount`, and returns how long the client must wait afterwards. If the amount exceeds the quota, `isRefused` is
-    /// true: it was not counted, and the client must not get it now. The first amount in a long time is never refused, however
-    /// large: a client with a low quota would never get it.
+    /// Counts `amount`, and returns how long the client must wait afterwards. If the amount exceeds the quota,
+    /// `isRefused` is true: it was not counted, and the client must not get it now. The first amount in a long time is
+    /// never refused, however large: a client with a low quota would never get it.
     package mutating func recordOrRefuse(
         _ amount: Double, of client: QuotaClient, at now: Instant
     ) -> (delay: Duration, isRefused: Bool) {
         let window = window
         return use(client, at: now) { meter, limit in
-            let isFirst = meter.isEmpty(at: now, window)
-            meter.record(amount, at: now, window)
-            let delay = meter.delay(limit: limit, at: now, window)
+            let isFirst = meter.isEmpty(at: now, window: window)
+            meter.record(amount, at: now, window: window)
+            let delay = meter.delay(limit: limit, at: now, window: window)
             guard delay > .zero, !isFirst else { return (delay, false) }
-            meter.record(-amount, at: now, window)
+            meter.record(-amount, at: now, window: window)
             return (delay, true)
         } ?? (.zero, false)
     }
@@ -75,19 +76,19 @@ extension ClientQuota where Meter == SampledRate {
 }
 
 extension ClientQuota where Meter == TokenBucket {
-    /// Takes `amount`. A `strict` quota takes nothing while there is no credit, and returns how long to wait. Others take it
-    /// always, and return how long to wait afterwards.
+    /// Takes `amount`. A `strict` quota takes nothing while there is no credit, and returns how long to wait. Others
+    /// take it always, and return how long to wait afterwards.
     package mutating func take(
         _ amount: Double, of client: QuotaClient, at now: Instant, isStrict: Bool
     ) -> (delay: Duration, isRefused: Bool) {
         let window = window
         return use(client, at: now) { meter, limit in
             if isStrict {
-                let delay = meter.delay(limit: limit, at: now, window)
+                let delay = meter.delay(limit: limit, at: now, window: window)
                 guard delay == .zero else { return (delay, true) }
             }
-            meter.take(amount, limit: limit, at: now, window)
-            return (isStrict ? .zero : meter.delay(limit: limit, at: now, window), false)
+            meter.take(amount, limit: limit, at: now, window: window)
+            return (isStrict ? .zero : meter.delay(limit: limit, at: now, window: window), false)
         } ?? (.zero, false)
     }
 }

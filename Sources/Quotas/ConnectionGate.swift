@@ -5,9 +5,9 @@ package import Basics
 /// The limits for one new connection.
 package struct ConnectionLimits: Sendable {
     /// Connections of the node, of the listener, and of the client's address.
-    package var countMax: Int
-    package var listenerCountMax: Int
-    package var hostCountMax: Int
+    package var maxCount: Int
+    package var maxListenerCount: Int
+    package var maxHostCount: Int
     /// New connections per second; nil without a limit.
     package var rate: Double?
     package var listenerRate: Double?
@@ -16,12 +16,12 @@ package struct ConnectionLimits: Sendable {
     package var isForNodes: Bool
 
     package init(
-        countMax: Int = .max, listenerCountMax: Int = .max, hostCountMax: Int = .max, rate: Double? = nil,
+        maxCount: Int = .max, maxListenerCount: Int = .max, maxHostCount: Int = .max, rate: Double? = nil,
         listenerRate: Double? = nil, hostRate: Double? = nil, isForNodes: Bool = false
     ) {
-        self.countMax = countMax
-        self.listenerCountMax = listenerCountMax
-        self.hostCountMax = hostCountMax
+        self.maxCount = maxCount
+        self.maxListenerCount = maxListenerCount
+        self.maxHostCount = maxHostCount
         self.rate = rate
         self.listenerRate = listenerRate
         self.hostRate = hostRate
@@ -41,16 +41,18 @@ package struct ConnectionGate: Sendable {
     package enum Verdict: Hashable, Sendable {
         /// The connection counts from now on. It is read after `delay`.
         case admitted(after: Duration)
-        /// The connection counts from now on, and is read after `delay`. The node must close another one, since it has too many.
+        /// The connection counts from now on, and is read after `delay`. The node must close another one, since it has
+        /// too many.
         case admittedInPlaceOfOther(after: Duration)
-        /// The node closes the connection after `delay`, and reads nothing before: the client shall not try again at once.
+        /// The node closes the connection after `delay`, and reads nothing before: the client shall not try again at
+        /// once.
         case closed(after: Duration, beyond: Limit)
     }
 
     /// Connections that may wait to be read or closed. More are closed at once.
-    private static let waitingMax = 1000
+    private static let maxWaiting = 1000
     /// A connection that would have to wait longer is closed at once: its client has given up by then.
-    private static let delayMax: Duration = .seconds(10)
+    private static let maxDelay: Duration = .seconds(10)
 
     private let window: QuotaWindow
     private var count = 0
@@ -64,51 +66,57 @@ package struct ConnectionGate: Sendable {
     package init(_ window: QuotaWindow) { self.window = window }
 
     package mutating func admit(
-        from host: String, on listener: String, _ limits: ConnectionLimits, at now: Instant
+        from host: String, on listener: String, limits: ConnectionLimits, at now: Instant
     ) -> Verdict {
-        guard countByHost[host, default: 0] < limits.hostCountMax else { return .closed(after: .zero, beyond: .countOfAddress) }
-        guard countByListener[listener, default: 0] < limits.listenerCountMax, count < limits.countMax || limits.isForNodes else {
+        guard countByHost[host, default: 0] < limits.maxHostCount else {
+            return .closed(after: .zero, beyond: .countOfAddress)
+        }
+        guard countByListener[listener, default: 0] < limits.maxListenerCount,
+            count < limits.maxCount || limits.isForNodes
+        else {
             return .closed(after: .zero, beyond: .count)
         }
         guard limits.rate != 0, limits.listenerRate != 0 else { return .closed(after: .zero, beyond: .rate) }
-        if let rate = limits.hostRate, let delay = excess(of: host, rate, now) {
+        if let rate = limits.hostRate, let delay = excess(of: host, rate: rate, now: now) {
             return .closed(after: beginWait() ? delay : .zero, beyond: .quotaOfAddress)
         }
         // The credit of the node and of the listener.
         let shares = [("", limits.isForNodes ? nil : limits.rate), (listener, limits.listenerRate)]
-        let delay = shares.map { take(1, of: $0, $1, now) }.max() ?? .zero
-        guard delay <= ConnectionGate.delayMax, delay == .zero || beginWait() else {
-            for (name, rate) in shares { _ = take(-1, of: name, rate, now) }
-            if let rate = limits.hostRate { hostRates.use(host, limit: rate, at: now, window) { $0.record(-1, at: now, window) } }
+        let delay = shares.map { take(1, of: $0, rate: $1, now: now) }.max() ?? .zero
+        guard delay <= ConnectionGate.maxDelay, delay == .zero || beginWait() else {
+            for (name, rate) in shares { _ = take(-1, of: name, rate: rate, now: now) }
+            if let rate = limits.hostRate {
+                hostRates.use(host, limit: rate, at: now, window: window) { $0.record(-1, at: now, window: window) }
+            }
             return .closed(after: .zero, beyond: .rate)
         }
         count += 1
         countByHost[host, default: 0] += 1
         countByListener[listener, default: 0] += 1
-        return count > limits.countMax ? .admittedInPlaceOfOther(after: delay) : .admitted(after: delay)
+        return count > limits.maxCount ? .admittedInPlaceOfOther(after: delay) : .admitted(after: delay)
     }
 
     /// Returns how long `host` must wait for another connection; nil if it may have one now, which then counts.
-    private mutating func excess(of host: String, _ rate: Double, _ now: Instant) -> Duration? {
+    private mutating func excess(of host: String, rate: Double, now: Instant) -> Duration? {
         let window = window
-        return hostRates.use(host, limit: rate, at: now, window) { meter in
-            meter.record(1, at: now, window)
-            let delay = meter.delay(limit: rate, at: now, window)
+        return hostRates.use(host, limit: rate, at: now, window: window) { meter in
+            meter.record(1, at: now, window: window)
+            let delay = meter.delay(limit: rate, at: now, window: window)
             guard delay > .zero else { return nil }
-            meter.record(-1, at: now, window)
+            meter.record(-1, at: now, window: window)
             return min(delay, window.length)
         }
     }
 
-    private mutating func take(_ count: Double, of name: String, _ rate: Double?, _ now: Instant) -> Duration {
+    private mutating func take(_ count: Double, of name: String, rate: Double?, now: Instant) -> Duration {
         guard let rate else { return .zero }
-        credits[name, default: TokenBucket()].take(count, limit: rate, at: now, window)
-        return credits[name]?.delay(limit: rate, at: now, window) ?? .zero
+        credits[name, default: TokenBucket()].take(count, limit: rate, at: now, window: window)
+        return credits[name]?.delay(limit: rate, at: now, window: window) ?? .zero
     }
 
     /// Counts one more waiting connection. Returns false if there are too many already.
     private mutating func beginWait() -> Bool {
-        guard waitingCount < ConnectionGate.waitingMax else { return false }
+        guard waitingCount < ConnectionGate.maxWaiting else { return false }
         waitingCount += 1
         return true
     }
@@ -119,11 +127,11 @@ package struct ConnectionGate: Sendable {
     /// Must be called when an admitted connection has closed.
     package mutating func release(host: String, listener: String) {
         count -= 1
-        ConnectionGate.decrease(&countByHost, host)
-        ConnectionGate.decrease(&countByListener, listener)
+        ConnectionGate.decrease(&countByHost, name: host)
+        ConnectionGate.decrease(&countByListener, name: listener)
     }
 
-    private static func decrease(_ counts: inout [String: Int], _ name: String) {
+    private static func decrease(_ counts: inout [String: Int], name: String) {
         let count = counts[name, default: 1] - 1
         counts[name] = count > 0 ? count : nil
     }

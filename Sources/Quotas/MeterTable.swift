@@ -1,5 +1,5 @@
-// Meters by name. Their number is limited, since clients can make up names. The table removes meters that have the state of a new
-// one, and if too many remain, those that were not used for the longest time, down to half of the limit.
+// Meters by name. Their number is limited, since clients can make up names. The table removes meters that have the
+// state of a new one, and if too many remain, those that were not used for the longest time, down to half of the limit.
 
 package import Basics
 
@@ -10,38 +10,39 @@ package struct MeterTable<Key: Hashable & Sendable, Meter: QuotaMeter>: Sendable
         var lastUsed: Instant
     }
 
-    private let countMax: Int
+    private let maxCount: Int
     private var entries: [Key: Entry] = [:]
     /// The number of entries at which the table removes some.
     private var nextCount: Int
 
     /// The table removes nothing while it has fewer entries.
-    private static var countMin: Int { 1000 }
+    private static var minCount: Int { 1000 }
 
     package init(max count: Int = 50_000) {
-        countMax = count
-        nextCount = min(count, MeterTable.countMin)
+        maxCount = count
+        nextCount = min(count, MeterTable.minCount)
     }
 
     package var count: Int { entries.count }
 
     package mutating func use<Result>(
-        _ key: Key, limit: Double, at now: Instant, _ window: QuotaWindow, _ body: (inout Meter) -> Result
+        _ key: Key, limit: Double, at now: Instant, window: QuotaWindow, body: (inout Meter) -> Result
     ) -> Result {
-        if entries.count >= nextCount, entries[key] == nil { forget(now, window) }
+        if entries.count >= nextCount, entries[key] == nil { forget(now, window: window) }
         func update(_ entry: inout Entry) -> Result {
-            (entry.limit, entry.lastUsed) = (limit, now)
+            entry.limit = limit
+            entry.lastUsed = now
             return body(&entry.meter)
         }
         return update(&entries[key, default: Entry(limit: limit, lastUsed: now)])
     }
 
-    private mutating func forget(_ now: Instant, _ window: QuotaWindow) {
-        entries = entries.filter { !$0.value.meter.isFresh(limit: $0.value.limit, at: now, window) }
-        if entries.count > countMax / 2 {
-            let newest = entries.sorted { $0.value.lastUsed > $1.value.lastUsed }.prefix(countMax / 2)
+    private mutating func forget(_ now: Instant, window: QuotaWindow) {
+        entries = entries.filter { !$0.value.meter.isFresh(limit: $0.value.limit, at: now, window: window) }
+        if entries.count > maxCount / 2 {
+            let newest = entries.sorted { $0.value.lastUsed > $1.value.lastUsed }.prefix(maxCount / 2)
             entries = Dictionary(newest.map { ($0.key, $0.value) }) { first, _ in first }
         }
-        nextCount = min(countMax, max(MeterTable.countMin, entries.count * 2))
+        nextCount = min(maxCount, max(MeterTable.minCount, entries.count * 2))
     }
 }

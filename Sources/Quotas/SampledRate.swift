@@ -1,9 +1,11 @@
-// The rate of an amount over the last samples, as Kafka measures it for quotas: 11 samples of a second each, unless configured.
+// The rate of an amount over the last samples, as Kafka measures it for quotas: 11 samples of a second each, unless
+// configured.
 //
 //     samples | 4 MB | 1 MB | 0 | 3 MB |     the last one is still running
 //
-// The rate is the sum of all samples over the time since the oldest began. A client that has just begun has few samples. Then the
-// time counts as if all samples but one were complete, so that the client may use the quota of that whole time at once.
+// The rate is the sum of all samples over the time since the oldest began. A client that has just begun has few
+// samples. Then the time counts as if all samples but one were complete, so that the client may use the quota of that
+// whole time at once.
 
 package import Basics
 
@@ -25,7 +27,7 @@ package struct QuotaWindow: Hashable, Sendable {
 package protocol QuotaMeter: Sendable {
     init()
     /// Whether the meter has the state of a new one, so that the table may remove it.
-    func isFresh(limit: Double, at now: Instant, _ window: QuotaWindow) -> Bool
+    func isFresh(limit: Double, at now: Instant, window: QuotaWindow) -> Bool
 }
 
 package struct SampledRate: QuotaMeter {
@@ -39,8 +41,8 @@ package struct SampledRate: QuotaMeter {
 
     package init() {}
 
-    package mutating func record(_ amount: Double, at now: Instant, _ window: QuotaWindow) {
-        forget(now, window)
+    package mutating func record(_ amount: Double, at now: Instant, window: QuotaWindow) {
+        forget(now, window: window)
         if let running = samples.last, now - running.start < window.length {
             samples[samples.count - 1].amount += amount
             samples[samples.count - 1].last = max(running.last, now)
@@ -51,8 +53,8 @@ package struct SampledRate: QuotaMeter {
     }
 
     /// Returns how long nothing may be added until the rate is `limit` again.
-    package mutating func delay(limit: Double, at now: Instant, _ window: QuotaWindow) -> Duration {
-        forget(now, window)
+    package mutating func delay(limit: Double, at now: Instant, window: QuotaWindow) -> Duration {
+        forget(now, window: window)
         guard let oldest = samples.first else { return .zero }
         let age = max(.zero, now - oldest.start)
         let fullCount = Int(age / window.length)
@@ -61,46 +63,47 @@ package struct SampledRate: QuotaMeter {
     }
 
     /// Whether nothing was added in the time of the samples.
-    package mutating func isEmpty(at now: Instant, _ window: QuotaWindow) -> Bool {
-        forget(now, window)
+    package mutating func isEmpty(at now: Instant, window: QuotaWindow) -> Bool {
+        forget(now, window: window)
         return samples.allSatisfy { $0.amount <= 0 }
     }
 
-    package func isFresh(limit: Double, at now: Instant, _ window: QuotaWindow) -> Bool {
+    package func isFresh(limit: Double, at now: Instant, window: QuotaWindow) -> Bool {
         samples.allSatisfy { now - $0.last >= window.length * window.count }
     }
 
-    private mutating func forget(_ now: Instant, _ window: QuotaWindow) {
+    private mutating func forget(_ now: Instant, window: QuotaWindow) {
         guard let oldest = samples.first, now - oldest.last >= window.length * window.count else { return }
         samples.removeAll { now - $0.last >= window.length * window.count }
     }
 }
 
-/// Credit that grows with time, up to that of all samples. A client may take more, and must then wait until the debt is gone.
+/// Credit that grows with time, up to that of all samples. A client may take more, and must then wait until the debt is
+/// gone.
 package struct TokenBucket: QuotaMeter {
     /// Nil while the bucket is full.
     private var state: (tokens: Double, at: Instant)?
 
     package init() {}
 
-    private func tokens(limit: Double, at now: Instant, _ window: QuotaWindow) -> Double {
+    private func tokens(limit: Double, at now: Instant, window: QuotaWindow) -> Double {
         let full = limit * (window.length * window.count / .seconds(1))
         guard let state else { return full }
         return min(full, state.tokens + limit * (max(.zero, now - state.at) / .seconds(1)))
     }
 
     /// Returns how long to wait until there is credit again.
-    package func delay(limit: Double, at now: Instant, _ window: QuotaWindow) -> Duration {
-        waitingTime(-tokens(limit: limit, at: now, window) / limit)
+    package func delay(limit: Double, at now: Instant, window: QuotaWindow) -> Duration {
+        waitingTime(-tokens(limit: limit, at: now, window: window) / limit)
     }
 
     /// Takes `amount`, even if there is less.
-    package mutating func take(_ amount: Double, limit: Double, at now: Instant, _ window: QuotaWindow) {
-        state = (tokens(limit: limit, at: now, window) - amount, now)
+    package mutating func take(_ amount: Double, limit: Double, at now: Instant, window: QuotaWindow) {
+        state = (tokens(limit: limit, at: now, window: window) - amount, now)
     }
 
-    package func isFresh(limit: Double, at now: Instant, _ window: QuotaWindow) -> Bool {
-        tokens(limit: limit, at: now, window) >= limit * (window.length * window.count / .seconds(1))
+    package func isFresh(limit: Double, at now: Instant, window: QuotaWindow) -> Bool {
+        tokens(limit: limit, at: now, window: window) >= limit * (window.length * window.count / .seconds(1))
     }
 }
 

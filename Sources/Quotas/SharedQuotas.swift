@@ -10,9 +10,9 @@ package final class SharedQuotas: Sendable {
     package let request: SharedQuota
 
     package init(_ window: QuotaWindow) {
-        produce = SharedQuota(.produce, window)
-        fetch = SharedQuota(.fetch, window)
-        request = SharedQuota(.request, window)
+        produce = SharedQuota(.produce, window: window)
+        fetch = SharedQuota(.fetch, window: window)
+        request = SharedQuota(.request, window: window)
     }
 
     package func setRules(_ rules: QuotaRules) {
@@ -23,7 +23,7 @@ package final class SharedQuotas: Sendable {
 package final class SharedQuota: Sendable {
     fileprivate let state: Mutex<ClientQuota<SampledRate>>
 
-    init(_ kind: QuotaKind, _ window: QuotaWindow) { state = Mutex(ClientQuota(kind, window)) }
+    init(_ kind: QuotaKind, window: QuotaWindow) { state = Mutex(ClientQuota(kind, window: window)) }
 
     /// See `ClientQuota`.
     package func record(_ amount: Double, of client: QuotaClient, at now: Instant) -> Duration {
@@ -39,7 +39,8 @@ package final class SharedQuota: Sendable {
     package func burst(of client: QuotaClient) -> Double? { state.withLock { $0.burst(of: client) } }
 }
 
-/// The kinds of quotas that have any limit. Event loops check this first, so that quotas take no time in a cluster without them.
+/// The kinds of quotas that have any limit. Event loops check this first, so that quotas take no time in a cluster
+/// without them.
 package struct LimitedKinds: Sendable {
     package let produce: Bool
     package let fetch: Bool

@@ -1,9 +1,9 @@
-// The metadata log as the quorum's decisions need it: offsets, epochs and snapshots, without any record.
+// A summary of the metadata log for the Raft state machine: offsets, epochs and snapshots, but no record data.
 
 package import Basics
 
-/// An end offset, with the epoch of the last record below it. It identifies the snapshot of all records below `end`, or says
-/// where an epoch ends in a log.
+/// An end offset, with the epoch of the last record below it. It identifies the snapshot of all records below `end`, or
+/// says where an epoch ends in a log.
 package struct OffsetAndEpoch: Hashable, Sendable {
     package var end: Offset
     package var epoch: LeaderEpoch
@@ -48,9 +48,9 @@ package struct LogOutline: Hashable, Sendable {
         self.snapshot = snapshot
     }
 
-    /// The log that a start finds, all of it synced. `epochs` has the start offset of each epoch, in ascending order. If the
-    /// epochs below the snapshot's end are unknown, the outline begins at the snapshot's end: the snapshot replaces the records
-    /// below.
+    /// Describes the fully synced log found at startup. `epochs` lists each epoch's start offset in ascending order. If
+    /// the epochs below the snapshot's end are unknown, the outline begins there, because the snapshot replaces the
+    /// earlier records.
     package init(
         start: Offset, end: Offset, epochs: [(epoch: LeaderEpoch, start: Offset)], snapshot: OffsetAndEpoch?
     ) {
@@ -62,7 +62,8 @@ package struct LogOutline: Hashable, Sendable {
         self.end = end
         durableEnd = end
         self.snapshot = snapshot
-        // A log that begins at 0 has no epoch below its start: it may be truncated to 0 and continue with records of any epoch.
+        // A log that begins at 0 has no epoch below its start: it may be truncated to 0 and continue with records of
+        // any epoch.
         if start > .zero {
             startEpoch = snapshot.flatMap { $0.end == start ? $0.epoch : nil } ?? epochs.first?.epoch ?? LeaderEpoch(0)
         }
@@ -82,18 +83,21 @@ package struct LogOutline: Hashable, Sendable {
 
     /// Whether `batches` are consecutive from the end of the log, and their epochs neither fall nor exceed `epoch`.
     func continues(with batches: [EntryBatch], upTo epoch: LeaderEpoch) -> Bool {
-        var (next, last) = (end, lastEpoch)
+        var next = end
+        var last = lastEpoch
         for batch in batches {
             guard batch.base == next, batch.end > batch.base, batch.epoch >= last, batch.epoch <= epoch else {
                 return false
             }
-            (next, last) = (batch.end, batch.epoch)
+            next = batch.end
+            last = batch.epoch
         }
         return true
     }
 
     mutating func append(_ batch: EntryBatch) {
-        precondition(batch.base == end && batch.epoch >= lastEpoch, "records are consecutive and their epochs do not fall")
+        precondition(
+            batch.base == end && batch.epoch >= lastEpoch, "records are consecutive and their epochs do not fall")
         end = batch.end
         if let last = epochs.last, last.epoch == batch.epoch {
             epochs[epochs.count - 1].end = end
@@ -123,7 +127,9 @@ package struct LogOutline: Hashable, Sendable {
 
     /// Returns the greatest epoch of this log that is not above `epoch`, and its end offset (KIP-101).
     func end(of epoch: LeaderEpoch) -> OffsetAndEpoch {
-        if let found = epochs.last(where: { $0.epoch <= epoch }) { return OffsetAndEpoch(end: found.end, epoch: found.epoch) }
+        if let found = epochs.last(where: { $0.epoch <= epoch }) {
+            return OffsetAndEpoch(end: found.end, epoch: found.epoch)
+        }
         if epochs.isEmpty { return OffsetAndEpoch(end: end, epoch: min(lastEpoch, epoch)) }
         return OffsetAndEpoch(end: start, epoch: min(startEpoch, epoch))
     }
@@ -151,7 +157,8 @@ package struct LogOutline: Hashable, Sendable {
         return known.epoch == epoch && known.end >= offset ? .prefix : .diverges(known)
     }
 
-    /// Returns the offset to which this log must be truncated, if `other.epoch` ends at `other.end` in the leader's log.
+    /// Returns the offset to which this log must be truncated, if `other.epoch` ends at `other.end` in the leader's
+    /// log.
     func divergence(from other: OffsetAndEpoch) -> Offset {
         let own = end(of: other.epoch)
         return own.epoch == other.epoch ? min(own.end, other.end) : own.end

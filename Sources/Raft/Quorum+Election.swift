@@ -1,5 +1,5 @@
-// Elections (KIP-595, KIP-996). A voter without a leader first asks the others for pre-votes, and raises the epoch only if a
-// majority would vote for it. So a voter that was cut off does not depose the leader when it is connected again.
+// Elections (KIP-595, KIP-996). A voter without a leader first asks the others for pre-votes, and raises the epoch only
+// if a majority would vote for it. So a voter that was cut off does not depose the leader when it is connected again.
 
 package import Basics
 
@@ -7,7 +7,7 @@ extension Quorum {
     // MARK: Roles
 
     /// Enters `epoch`, whose leader is unknown. A voter that already waits for an election keeps its deadline.
-    mutating func becomeUnattached(_ epoch: LeaderEpoch, _ now: Instant) {
+    mutating func becomeUnattached(_ epoch: LeaderEpoch, now: Instant) {
         precondition(epoch > state.epoch, "the epoch rises")
         let keepsWaiting = role == .unattached || role == .prospective || (role == .candidate && !isBackingOff)
         clearRoleState()
@@ -17,7 +17,7 @@ extension Quorum {
     }
 
     /// Follows `leader` in `epoch`.
-    mutating func becomeFollower(of leader: NodeId, in epoch: LeaderEpoch, _ now: Instant) {
+    mutating func becomeFollower(of leader: NodeId, in epoch: LeaderEpoch, now: Instant) {
         clearRoleState()
         role = .follower
         failedElections = 0
@@ -70,37 +70,40 @@ extension Quorum {
         emitNow(.fault("epoch \(state.epoch) is the greatest possible one: no leader can be elected any more"))
     }
 
-    /// Whether elections can have led to `epoch`. A much greater epoch comes from damage, and would leave no epochs for later
-    /// elections.
+    /// Whether elections can have led to `epoch`. A much greater epoch comes from damage, and would leave no epochs for
+    /// later elections.
     func isPlausible(_ epoch: LeaderEpoch) -> Bool {
         guard epoch >= LeaderEpoch(0), epoch < QuorumState.epochEnd else { return false }
-        return epoch <= QuorumState.epochMax || epoch.rawValue - max(0, state.epoch.rawValue) <= QuorumState.epochLeapMax
+        return epoch <= QuorumState.maxEpoch
+            || epoch.rawValue - max(0, state.epoch.rawValue) <= QuorumState.maxEpochLeap
     }
 
     /// Applies the epoch and leader of a message. Returns false if they contradict what this replica knows.
-    mutating func updateEpoch(_ epoch: LeaderEpoch, leader: NodeId, _ now: Instant) -> Bool {
+    mutating func updateEpoch(_ epoch: LeaderEpoch, leader: NodeId, now: Instant) -> Bool {
         guard isPlausible(epoch) else { return false }
         if leader == local.id { return epoch <= state.epoch }
         if epoch == state.epoch, leader != .none, state.leader != .none, leader != state.leader { return false }
         if leader != .none, epoch > state.epoch || (epoch == state.epoch && state.leader == .none) {
-            becomeFollower(of: leader, in: epoch, now)
+            becomeFollower(of: leader, in: epoch, now: now)
         } else if epoch > state.epoch {
-            becomeUnattached(epoch, now)
+            becomeUnattached(epoch, now: now)
         }
         return true
     }
 
-    /// Handles the end of the leader's process, which the voters notice at about the same time. Each waits for a random delay.
-    /// The first one asks for pre-votes, and the others grant them, since they do not rely on the leader any more.
-    mutating func leaderEnded(_ now: Instant) {
-        guard role == .follower, mayStartElection, endedEpoch != state.epoch else { return }
-        endedEpoch = state.epoch
+    /// Starts an early election after the leader's process exits. All voters notice at about the same time, so each
+    /// waits a random delay. The first requests pre-votes, which the others grant because they have also lost the
+    /// leader.
+    mutating func leaderExited(_ now: Instant) {
+        guard role == .follower, mayStartElection, exitedLeaderEpoch != state.epoch else { return }
+        exitedLeaderEpoch = state.epoch
         hasFetchedFromLeader = false
-        let most = settings.retryBackoff.wholeNanoseconds * Quorum.earlyElectionDelays
-        electionDeadline = min(electionDeadline, now + .nanoseconds(Int64.random(in: 0...most, using: &random)))
+        let maxDelay = settings.retryBackoff.wholeNanoseconds * Quorum.earlyElectionDelays
+        electionDeadline = min(electionDeadline, now + .nanoseconds(Int64.random(in: 0...maxDelay, using: &random)))
     }
 
-    /// The longest delay of an election after the leader has ended, in retry delays: a vote takes less than one.
+    /// The maximum election delay after the leader exits, in multiples of the retry backoff. A vote takes less than one
+    /// backoff.
     private static let earlyElectionDelays: Int64 = 5
 
     // MARK: Steps
@@ -130,7 +133,7 @@ extension Quorum {
             if role == .prospective { becomeCandidate(now) } else { becomeLeader(now) }
             return true
         }
-        // The voters that have not rejected are no majority any more.
+        // Give up on timeout, or when rejections make a majority impossible.
         if now >= electionDeadline || !voters.isMajority(voters.voters.count - refused) {
             if role == .prospective { endElection(now) } else { backOff(now) }
             return true
@@ -145,7 +148,8 @@ extension Quorum {
         return false
     }
 
-    /// The peer does not support the request. If it was a pre-vote, this replica asks for votes without pre-votes (KIP-996).
+    /// The peer does not support the request. If it was a pre-vote, this replica asks for votes without pre-votes
+    /// (KIP-996).
     package mutating func unsupported(_ id: UInt64, now: Instant) -> [Effect] {
         let isPreVote = inFlight.contains { flight in
             guard flight.id == id, case .vote(let vote) = flight.request else { return false }
@@ -159,7 +163,7 @@ extension Quorum {
     /// Ends the pre-votes without a majority: the replica follows its leader again, or waits for the next election.
     private mutating func endElection(_ now: Instant) {
         if state.leader != .none {
-            becomeFollower(of: state.leader, in: state.epoch, now)
+            becomeFollower(of: state.leader, in: state.epoch, now: now)
         } else {
             clearRoleState()
             role = .unattached
@@ -167,26 +171,26 @@ extension Quorum {
         }
     }
 
-    /// A candidate that lost waits before its next election. The delay is random and grows, so that one of several candidates is
-    /// first.
+    /// A candidate that lost waits before its next election. The delay is random and grows, so that one of several
+    /// candidates is first.
     private mutating func backOff(_ now: Instant) {
         failedElections += 1
         isBackingOff = true
         forgetInFlight()
-        let most = settings.electionBackoffMax.wholeNanoseconds
-        let base = min(settings.retryBackoff.wholeNanoseconds << min(failedElections, 16), most)
+        let maxDelay = settings.maxElectionBackoff.wholeNanoseconds
+        let base = min(settings.retryBackoff.wholeNanoseconds << min(failedElections, 16), maxDelay)
         electionDeadline = now + .nanoseconds(Int64.random(in: 0...max(base, 1), using: &random))
     }
 
-    /// A leader that resigned sends EndQuorumEpoch to the voters, and waits for an election timeout. It cannot become a follower
-    /// in the epoch in which it led.
+    /// A leader that resigned sends EndQuorumEpoch to the voters, and waits for an election timeout. It cannot become a
+    /// follower in the epoch in which it led.
     mutating func stepResigned(_ now: Instant) -> Bool {
         if now >= electionDeadline {
             guard let next = state.epoch.next else {
                 endEpochs()
                 return true
             }
-            becomeUnattached(next, now)
+            becomeUnattached(next, now: now)
             if voters.voters.count == 1 { electionDeadline = now }
             return true
         }
@@ -209,11 +213,11 @@ extension Quorum {
         switch request {
         case .vote(let vote): receive(vote, token, now)
         case .beginEpoch(let epoch, let leader, let voter):
-            receiveEpochChange(epoch, leader, voter, token, now) { quorum in
+            receiveEpochChange(epoch, leader: leader, voter: voter, token: token, now: now) { quorum in
                 if quorum.role == .follower { quorum.electionDeadline = now + quorum.settings.fetchTimeout }
             }
         case .endEpoch(let epoch, let leader, let successors):
-            receiveEpochChange(epoch, leader, local, token, now) { quorum in
+            receiveEpochChange(epoch, leader: leader, voter: local, token: token, now: now) { quorum in
                 guard quorum.role == .follower, quorum.state.leader == leader else { return }
                 quorum.electionDeadline = now + quorum.electionDelay(among: successors)
             }
@@ -223,7 +227,7 @@ extension Quorum {
         return advance(now)
     }
 
-    func response(_ error: QuorumError? = nil, _ body: QuorumResponse.Body = .none) -> QuorumResponse {
+    func response(_ error: QuorumError? = nil, body: QuorumResponse.Body = .none) -> QuorumResponse {
         QuorumResponse(error: error, epoch: state.epoch, leader: leader ?? .none, body: body)
     }
 
@@ -232,13 +236,15 @@ extension Quorum {
         var isGranted = false
         if vote.epoch < state.epoch {
             error = .fencedEpoch
-        } else if vote.candidate.id.rawValue < 0 || vote.candidate.id == local.id || !vote.isPlausible || !isPlausible(vote.epoch) {
+        } else if vote.candidate.id.rawValue < 0 || vote.candidate.id == local.id || !vote.isPlausible
+            || !isPlausible(vote.epoch)
+        {
             error = .invalidRequest
         } else {
-            if vote.epoch > state.epoch { becomeUnattached(vote.epoch, now) }
+            if vote.epoch > state.epoch { becomeUnattached(vote.epoch, now: now) }
             if vote.voter.refersTo(local) {
                 let isUpToDate = (vote.lastEpoch, vote.end) >= (log.lastEpoch, log.end)
-                isGranted = grants(vote, isUpToDate)
+                isGranted = grants(vote, isUpToDate: isUpToDate)
                 if isGranted, !vote.isPreVote, state.vote == nil {
                     updateState {
                         $0.votedFor = vote.candidate.id; $0.votedDirectory = vote.candidate.directory
@@ -249,12 +255,12 @@ extension Quorum {
                 error = .invalidVoterKey
             }
         }
-        emit(.respond(response(error, .vote(isGranted: isGranted)), token: token))
+        emit(.respond(response(error, body: .vote(isGranted: isGranted)), token: token))
     }
 
-    /// Whether this replica votes for the candidate: once in an epoch, and only if the candidate's log has all records of the log
-    /// here. A pre-vote binds to nothing; a leader, and a follower whose leader responds, reject it.
-    private func grants(_ vote: QuorumRequest.Vote, _ isUpToDate: Bool) -> Bool {
+    /// Whether this replica votes for the candidate: once in an epoch, and only if the candidate's log has all records
+    /// of the log here. A pre-vote binds to nothing; a leader, and a follower whose leader responds, reject it.
+    private func grants(_ vote: QuorumRequest.Vote, isUpToDate: Bool) -> Bool {
         if vote.isPreVote {
             return isUpToDate && !isLeader && !(role == .follower && hasFetchedFromLeader)
         }
@@ -266,18 +272,18 @@ extension Quorum {
     }
 
     private mutating func receiveEpochChange(
-        _ epoch: LeaderEpoch, _ leader: NodeId, _ voter: ReplicaKey, _ token: UInt64, _ now: Instant,
-        _ then: (inout Quorum) -> Void
+        _ epoch: LeaderEpoch, leader: NodeId, voter: ReplicaKey, token: UInt64, now: Instant,
+        completion: (inout Quorum) -> Void
     ) {
         var error: QuorumError?
         if epoch < state.epoch {
             error = .fencedEpoch
-        } else if leader.rawValue < 0 || leader == local.id || !updateEpoch(epoch, leader: leader, now) {
+        } else if leader.rawValue < 0 || leader == local.id || !updateEpoch(epoch, leader: leader, now: now) {
             error = .invalidRequest
         } else if !voter.refersTo(local) {
             error = .invalidVoterKey
         } else {
-            then(&self)
+            completion(&self)
         }
         emit(.respond(response(error), token: token))
     }
@@ -285,8 +291,9 @@ extension Quorum {
     /// Delay before this voter starts an election after its leader resigned. The first successor does not wait.
     private func electionDelay(among successors: [ReplicaKey]) -> Duration {
         guard let position = successors.firstIndex(where: { $0.refersTo(local) }), position > 0 else { return .zero }
-        let most = settings.electionBackoffMax.wholeNanoseconds
-        return .nanoseconds(min(most, (most >> Int64(min(successors.count - 1, 62))) << Int64(min(position - 1, 20))))
+        let maxDelay = settings.maxElectionBackoff.wholeNanoseconds
+        return .nanoseconds(
+            min(maxDelay, (maxDelay >> Int64(min(successors.count - 1, 62))) << Int64(min(position - 1, 20))))
     }
 
     /// Handles the response to the request `id`.
@@ -294,7 +301,7 @@ extension Quorum {
         let index = inFlight.firstIndex { $0.id == id }
         let flight = index.map { inFlight.remove(at: $0) }
         let before = state
-        guard response.epoch >= state.epoch, updateEpoch(response.epoch, leader: response.leader, now) else {
+        guard response.epoch >= state.epoch, updateEpoch(response.epoch, leader: response.leader, now: now) else {
             if let flight { retryAt[flight.peer] = now + settings.retryBackoff }
             return advance(now)
         }
@@ -304,12 +311,16 @@ extension Quorum {
         case (.vote(let vote), .vote(let isGranted)):
             guard vote.epoch == state.epoch, role == (vote.isPreVote ? .prospective : .candidate) else { break }
             // A response with an error is no vote: the voter is asked again.
-            if response.error == nil { votes[flight.peer] = isGranted } else { retryAt[flight.peer] = now + settings.retryBackoff }
+            if response.error == nil {
+                votes[flight.peer] = isGranted
+            } else {
+                retryAt[flight.peer] = now + settings.retryBackoff
+            }
         case (.endEpoch, _): votes[flight.peer] = true
         case (.beginEpoch, _):
             if response.error != nil { retryAt[flight.peer] = now + settings.retryBackoff }
-        case (.fetch(let fetch), _): receive(response, to: fetch, of: flight.peer, now)
-        case (.fetchSnapshot(let fetch), _): receive(response, to: fetch, of: flight.peer, now)
+        case (.fetch(let fetch), _): receive(response, to: fetch, of: flight.peer, now: now)
+        case (.fetchSnapshot(let fetch), _): receive(response, to: fetch, of: flight.peer, now: now)
         default: retryAt[flight.peer] = now + settings.retryBackoff
         }
         return advance(now)

@@ -1,6 +1,6 @@
-// Followers fetch from the leader, append, truncate what diverges, and fetch a snapshot if the leader's log does not have the
-// next record any more (KIP-595, KIP-630). Observers do the same without a vote; if they do not know the leader, they ask any
-// voter.
+// Followers fetch from the leader, append, truncate what diverges, and fetch a snapshot if the leader's log does not
+// have the next record any more (KIP-595, KIP-630). Observers do the same without a vote; if they do not know the
+// leader, they ask any voter.
 //
 // Rule: a replica never truncates below its high watermark. If a leader asks for that, the replica stops.
 
@@ -27,7 +27,7 @@ extension Quorum {
     }
 
     /// Whether the log and the quorum state are synced: the leader takes a fetch as the promise that they are.
-    private var mayFetch: Bool { log.isDurable && !isWaiting }
+    private var mayFetch: Bool { log.isDurable && !hasPendingWork }
 
     private var nextFetch: QuorumRequest {
         if let (id, position) = snapshotInTransit {
@@ -47,7 +47,8 @@ extension Quorum {
         let others = voters.voters.filter { $0.key.id != local.id }
         let count = others.count + settings.bootstrapCount
         guard count > 0 else { return }
-        // Chooses another destination than last time, which may be dead: an attempt to reach it lasts until its timeout.
+        // Chooses another destination than last time, which may be dead: an attempt to reach it lasts until its
+        // timeout.
         let isRepeatable = count == 1 || !(0..<count).contains(lastChosen)
         var chosen = Int.random(in: 0..<(isRepeatable ? count : count - 1), using: &random)
         if !isRepeatable, chosen >= lastChosen { chosen += 1 }
@@ -61,7 +62,7 @@ extension Quorum {
     // MARK: Responses
 
     mutating func receive(
-        _ response: QuorumResponse, to fetch: QuorumRequest.Fetch, of peer: NodeId, _ now: Instant
+        _ response: QuorumResponse, to fetch: QuorumRequest.Fetch, of peer: NodeId, now: Instant
     ) {
         if peer == .none { fetchesFromAnyVoter = false }
         guard response.error == nil, role == .follower, fetch.epoch == state.epoch, response.epoch == state.epoch,
@@ -89,7 +90,8 @@ extension Quorum {
                 return
             }
             guard end >= highWatermark else {
-                return emitNow(.fault("the leader asks to truncate the log to \(end), below the high watermark \(highWatermark)"))
+                return emitNow(
+                    .fault("the leader asks to truncate the log to \(end), below the high watermark \(highWatermark)"))
             }
             resetFetchTimeout(now)
             guard end < log.end else {
@@ -107,15 +109,16 @@ extension Quorum {
     }
 
     mutating func receive(
-        _ response: QuorumResponse, to fetch: QuorumRequest.FetchSnapshot, of peer: NodeId, _ now: Instant
+        _ response: QuorumResponse, to fetch: QuorumRequest.FetchSnapshot, of peer: NodeId, now: Instant
     ) {
-        guard role == .follower, fetch.epoch == state.epoch, response.epoch == state.epoch, let transit = snapshotInTransit,
+        guard role == .follower, fetch.epoch == state.epoch, response.epoch == state.epoch,
+            let transit = snapshotInTransit,
             transit.id == fetch.snapshot, transit.position == fetch.position
         else {
             retryAt[peer] = now + settings.retryBackoff
             return
         }
-        guard response.error == nil, case .snapshotPiece(let id, let position, let count, let size) = response.body,
+        guard response.error == nil, case .snapshotChunk(let id, let position, let count, let size) = response.body,
             id == transit.id, position == transit.position, count > 0, size >= position, count <= size - position
         else {
             // The leader does not have the snapshot any more: begin with a Fetch.
@@ -124,7 +127,7 @@ extension Quorum {
             return
         }
         resetFetchTimeout(now)
-        begin(work: .storePiece(id, position: position))
+        begin(work: .storeSnapshotChunk(id, position: position))
         snapshotInTransit = (id, position + count)
         if position + count == size {
             snapshotInTransit = nil
@@ -138,8 +141,8 @@ extension Quorum {
         commit(upTo: id.end)
     }
 
-    /// The owner of this value calls this after the effect that brought a snapshot or records with voters; `offset` is nil for a
-    /// snapshot.
+    /// The owner of this value calls this after the effect that brought a snapshot or records with voters; `offset` is
+    /// nil for a snapshot.
     package mutating func votersRead(_ voters: VoterSet, at offset: Offset?) {
         if let offset { voterHistory.append(voters, at: offset) } else { voterHistory = VoterHistory(voters) }
     }
@@ -147,7 +150,7 @@ extension Quorum {
     private mutating func resetFetchTimeout(_ now: Instant) {
         electionDeadline = now + settings.fetchTimeout
         hasFetchedFromLeader = true
-        endedEpoch = .none
+        exitedLeaderEpoch = .none
         fetchesFromAnyVoter = false
     }
 

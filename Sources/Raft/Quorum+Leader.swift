@@ -1,11 +1,12 @@
-// Leaders (KIP-595, KIP-853). The fetch offset of a follower says how far its log is synced. A record is committed when a
-// majority of the voters has synced it, and a record of the leader's own epoch. Changes of the voters are in `Quorum+Voters`.
+// Leaders (KIP-595, KIP-853). The fetch offset of a follower says how far its log is synced. A record is committed when
+// a majority of the voters has synced it, and a record of the leader's own epoch. Changes of the voters are in
+// `Quorum+Voters`.
 //
 // A leader resigns when no majority of the voters fetches from it, so that two leaders do not decide for long.
 
 package import Basics
 
-/// How far the log of another replica has come.
+/// A follower's or observer's replication progress, as tracked by the leader.
 package struct ReplicaProgress: Hashable, Sendable {
     package internal(set) var key: ReplicaKey
     /// The directory id in its fetches. The configuration of the voters has no directory ids.
@@ -34,7 +35,7 @@ struct ParkedFetch: Sendable {
 extension Quorum {
     /// Time without a fetch after which the leader forgets an observer.
     package static let observerTimeout: Duration = .seconds(300)
-    private static let followersMax = 1000
+    private static let maxFollowers = 1000
 
     // MARK: Begin and end
 
@@ -80,8 +81,8 @@ extension Quorum {
 
     private var otherVoters: [Voter] { voters.voters.filter { !$0.key.refersTo(local) } }
 
-    /// Returns the entry of a follower. If the directory id of the voter is known, a fetch with another id, or with none, is from
-    /// another replica and acknowledges nothing for the voter.
+    /// Returns the entry of a follower. If the directory id of the voter is known, a fetch with another id, or with
+    /// none, is from another replica and acknowledges nothing for the voter.
     private func index(of key: ReplicaKey) -> Int? {
         followers.firstIndex { $0.key == key }
             ?? followers.firstIndex { $0.key.id == key.id && $0.key.directory == .zero }
@@ -104,7 +105,7 @@ extension Quorum {
         }
         for voter in otherVoters where beginEpochAt(voter) <= now && maySend(voter.key.id) {
             send(.beginEpoch(state.epoch, leader: local.id, voter: voter.key), to: voter.key.id)
-            update(voter.key, now) { $0.lastBegin = now }
+            update(voter.key, now: now) { $0.lastBegin = now }
         }
         return false
     }
@@ -113,8 +114,9 @@ extension Quorum {
     var checkQuorumAt: Instant {
         let needed = voters.voters.count / 2 + (isVoter ? 0 : 1)
         guard needed > 0 else { return .distantFuture }
-        let heard = otherVoters.map { progress($0.key)?.lastFetch ?? Instant(nanoseconds: 0) }.sorted(by: >)
-        return needed <= heard.count ? heard[needed - 1] + settings.checkQuorumTimeout : .distantFuture
+        let lastFetchTimes = otherVoters.map { progress($0.key)?.lastFetch ?? Instant(nanoseconds: 0) }.sorted(by: >)
+        return needed <= lastFetchTimes.count
+            ? lastFetchTimes[needed - 1] + settings.checkQuorumTimeout : .distantFuture
     }
 
     private func beginEpochAt(_ voter: Voter) -> Instant {
@@ -129,14 +131,14 @@ extension Quorum {
         return due.min() ?? .distantFuture
     }
 
-    private mutating func update(_ key: ReplicaKey, _ now: Instant, _ body: (inout ReplicaProgress) -> Void) {
+    private mutating func update(_ key: ReplicaKey, now: Instant, body: (inout ReplicaProgress) -> Void) {
         if let index = index(of: key) {
             body(&followers[index])
             return
         }
         let voters = voters
         followers.removeAll { !voters.contains($0.key) && now - $0.lastFetch > Quorum.observerTimeout }
-        guard followers.count < Quorum.followersMax else { return }
+        guard followers.count < Quorum.maxFollowers else { return }
         var added = ReplicaProgress(key: key, at: now)
         body(&added)
         followers.append(added)
@@ -160,14 +162,14 @@ extension Quorum {
             return emit(.respond(response(error ?? .invalidRequest), token: token))
         }
         let isPrefix = log.compare(end: fetch.offset, epoch: fetch.lastEpoch) == .prefix
-        let hasAll = fetch.offset >= log.end
+        let isCaughtUp = fetch.offset >= log.end
         if fetch.replica.id != .none {
-            update(fetch.replica, now) { follower in
+            update(fetch.replica, now: now) { follower in
                 follower.lastFetch = now
                 if fetch.replica.directory != .zero { follower.directory = fetch.replica.directory }
                 guard isPrefix else { return }
                 follower.offset = fetch.offset
-                if hasAll { follower.caughtUpAt = now }
+                if isCaughtUp { follower.caughtUpAt = now }
             }
             if isPrefix { raiseHighWatermark(now) }
         }
@@ -180,29 +182,30 @@ extension Quorum {
         if let error = requestError(epoch: fetch.epoch, from: fetch.replica) {
             return emit(.respond(response(error), token: token))
         }
-        if fetch.replica.id != .none { update(fetch.replica, now) { $0.lastFetch = now } }
-        emit(.servePiece(fetch, response(), token: token))
+        if fetch.replica.id != .none { update(fetch.replica, now: now) { $0.lastFetch = now } }
+        emit(.serveSnapshotChunk(fetch, response(), token: token))
     }
 
     /// Responds to parked fetches for which there is news, or whose deadline has come.
     mutating func serveParked(_ now: Instant) {
         guard !parked.isEmpty else { return }
-        // Until it has committed a record of its own epoch, a leader may know a lower high watermark than its followers. Apache Kafka
-        // nodes treat a lower one as a fatal fault, so the leader sends -1 (unknown).
+        // Until it has committed a record of its own epoch, a leader may know a lower high watermark than its
+        // followers. Apache Kafka nodes treat a lower one as a fatal fault, so the leader sends -1 (unknown).
         let committed = committedInEpoch ?? Offset(-1)
-        var left: [ParkedFetch] = []
+        var stillParked: [ParkedFetch] = []
         for waiting in parked {
             let fetch = waiting.fetch
             switch log.compare(end: fetch.offset, epoch: fetch.lastEpoch) {
-            case .diverges(let other): emit(.respond(response(nil, .diverges(other)), token: waiting.token))
-            case .needs(let snapshot): emit(.respond(response(nil, .needsSnapshot(snapshot)), token: waiting.token))
+            case .diverges(let other): emit(.respond(response(nil, body: .diverges(other)), token: waiting.token))
+            case .needs(let snapshot):
+                emit(.respond(response(nil, body: .needsSnapshot(snapshot)), token: waiting.token))
             case .prefix where fetch.offset < log.end || committed > fetch.highWatermark || now >= waiting.deadline:
-                let response = response(nil, .entries([], highWatermark: committed))
+                let response = response(nil, body: .entries([], highWatermark: committed))
                 emit(.serve(response, from: fetch.offset, token: waiting.token))
-            case .prefix: left.append(waiting)
+            case .prefix: stillParked.append(waiting)
             }
         }
-        parked = left
+        parked = stillParked
     }
 
     // MARK: Appending and committing
@@ -215,7 +218,7 @@ extension Quorum {
         precondition(isLeader && batch.epoch == state.epoch, "only the leader appends, in its own epoch")
         log.append(batch)
         if let voters {
-            if !self.voters.isDynamic { nameFollowers(as: voters) }
+            if !self.voters.isDynamic { assignFollowerDirectoryIds(as: voters) }
             voterHistory.append(voters, at: batch.base)
             if let pending = pendingVoterChange, pending.end == nil {
                 pendingVoterChange?.end = batch.end

@@ -1,8 +1,8 @@
-// Changes of the voters, one at a time (KIP-853). The leader appends the new voters, which count from that record on, and
-// responds when the record is committed, or, if the request asks for it, when it is written.
+// Changes of the voters, one at a time (KIP-853). The leader appends the new voters, which count from that record on,
+// and responds when the record is committed, or, if the request asks for it, when it is written.
 //
-// With `controller.quorum.voters` the configuration has the voters, without directory ids. An upgrade to kraft.version 1 records
-// them in the log once; only then can they change.
+// With `controller.quorum.voters` the configuration has the voters, without directory ids. An upgrade to kraft.version
+// 1 records them in the log once; only then can they change.
 
 package import Basics
 
@@ -22,8 +22,8 @@ package enum VoterChangeError: Error, Hashable, Sendable {
     case unsupported
     case duplicateVoter
     case voterNotFound
-    /// The change is not possible now: another one is in progress, the leader has committed nothing in its epoch yet, or the new
-    /// voter lags behind.
+    /// The change is not possible now: another one is in progress, the leader has committed nothing in its epoch yet,
+    /// or the new voter lags behind.
     case timedOut
 }
 
@@ -39,14 +39,15 @@ struct PendingChange: Sendable {
 }
 
 extension Quorum {
-    /// Changes the voters. Rejects a change while another one is in progress, or before the leader has committed a record in its
-    /// epoch: else two leaders could commit with majorities that have no voter in common.
+    /// Changes the voters. Rejects a change while another one is in progress, or before the leader has committed a
+    /// record in its epoch: else two leaders could commit with majorities that have no voter in common.
     package mutating func changeVoters(
         _ change: VoterChange, token: UInt64, deadline: Instant, finishesWhenWritten: Bool = false, now: Instant
     ) -> [Effect] {
         do throws(VoterChangeError) {
-            let changed = try voters(after: change, now)
-            pendingVoterChange = PendingChange(token: token, finishesWhenWritten: finishesWhenWritten, deadline: deadline)
+            let changed = try voters(after: change, now: now)
+            pendingVoterChange = PendingChange(
+                token: token, finishesWhenWritten: finishesWhenWritten, deadline: deadline)
             emit(.appendVoters(changed))
         } catch {
             emit(.finishVoterChange(error, token: token))
@@ -57,7 +58,7 @@ extension Quorum {
     /// Why the change would be rejected now; nil if it would not be.
     package func voterChangeError(for change: VoterChange, now: Instant) -> VoterChangeError? {
         do throws(VoterChangeError) {
-            _ = try voters(after: change, now)
+            _ = try voters(after: change, now: now)
             return nil
         } catch {
             return error
@@ -65,7 +66,7 @@ extension Quorum {
     }
 
     /// Gives the followers that were known by their ids alone the directory ids of `voters`.
-    mutating func nameFollowers(as voters: VoterSet) {
+    mutating func assignFollowerDirectoryIds(as voters: VoterSet) {
         for index in followers.indices where followers[index].key.directory == .zero {
             if let voter = voters[followers[index].key.id] { followers[index].key = voter.key }
         }
@@ -78,7 +79,7 @@ extension Quorum {
         emit(.finishVoterChange(error, token: token))
     }
 
-    private func voters(after change: VoterChange, _ now: Instant) throws(VoterChangeError) -> VoterSet {
+    private func voters(after change: VoterChange, now: Instant) throws(VoterChangeError) -> VoterSet {
         if change == .recordInLog { return try votersWithDirectories() }
         guard isLeader else { throw .notLeader }
         guard committedInEpoch != nil, pendingVoterChange == nil else { throw .timedOut }
@@ -88,7 +89,8 @@ extension Quorum {
         case .recordInLog: throw .unsupported
         case .add(let voter):
             guard voters[voter.key.id] == nil else { throw .duplicateVoter }
-            guard let known = progress(voter.key), known.caughtUpAt != nil, now - known.lastFetch < settings.fetchTimeout
+            guard let known = progress(voter.key), known.caughtUpAt != nil,
+                now - known.lastFetch < settings.fetchTimeout
             else { throw .timedOut }
             return voters.adding(voter)
         case .remove(let key):
@@ -100,8 +102,8 @@ extension Quorum {
         }
     }
 
-    /// Returns the voters of the configuration with their directory ids. Fails as long as one of them has not fetched from this
-    /// leader.
+    /// Returns the voters of the configuration with their directory ids. Fails as long as one of them has not fetched
+    /// from this leader.
     private func votersWithDirectories() throws(VoterChangeError) -> VoterSet {
         guard isLeader else { throw .notLeader }
         guard !voters.isDynamic else { throw .unsupported }

@@ -1,10 +1,11 @@
-// The decisions of the metadata quorum, a Raft in which followers fetch (KIP-595, KIP-853, KIP-996): who leads, in which epoch,
-// and which records are committed. The value is one replica, voter or observer. Each call is an input and returns effects for the
-// owner to carry out.
+// The KRaft consensus state machine (KIP-595, KIP-853, KIP-996) for one voter or observer. It decides the leader, the
+// epoch and the high watermark of the metadata log. It does no I/O and has no locks: each call takes an input and
+// returns effects for the owner to execute. Failed requests are retried after a backoff; a `fault` effect means that
+// the replica must stop.
 //
-// Invariant: no request and no response leaves before the state that it depends on is synced. The owner persists the quorum
-// state, truncates, and installs snapshots; as long as one of these is in progress, requests and responses are deferred. A fetch
-// is sent when the log is synced.
+// Invariant: no request or response is sent before the state it depends on is synced. Messages are deferred while the
+// owner persists the quorum state, truncates the log or installs a snapshot. A fetch is sent only when the log is
+// synced.
 //
 //     unattached -> prospective -> candidate -> leader -> resigned -> unattached      a lone voter goes the same way, at once
 //          \------> follower ------^
@@ -31,7 +32,7 @@ package struct Quorum: Sendable {
         case persist(QuorumState)
         case truncate(Offset)
         /// Write the bytes that came with the response.
-        case storePiece(OffsetAndEpoch, position: Int)
+        case storeSnapshotChunk(OffsetAndEpoch, position: Int)
         /// The snapshot is complete: replace the whole log with it.
         case install(OffsetAndEpoch)
 
@@ -41,7 +42,7 @@ package struct Quorum: Sendable {
         /// Respond with records from the offset on; put them into the `body`.
         case serve(QuorumResponse, from: Offset, token: UInt64)
         /// Respond with bytes of the snapshot, if it exists.
-        case servePiece(QuorumRequest.FetchSnapshot, QuorumResponse, token: UInt64)
+        case serveSnapshotChunk(QuorumRequest.FetchSnapshot, QuorumResponse, token: UInt64)
         /// Write the records that came with the response, then call `synced` when they are synced.
         case append
         /// This replica leads: append a LeaderChangeMessage as the first record of the epoch.
@@ -77,8 +78,9 @@ package struct Quorum: Sendable {
     var isBackingOff = false
     var successors: [ReplicaKey] = []
     var hasFetchedFromLeader = false
-    /// The epoch whose leader was found to have ended. If that was wrong, the next election waits for the fetch timeout.
-    var endedEpoch = LeaderEpoch.none
+    /// The epoch whose leader was found to have ended. If that was wrong, the next election waits for the fetch
+    /// timeout.
+    var exitedLeaderEpoch = LeaderEpoch.none
 
     // Requests in flight
     var inFlight: [InFlightRequest] = []
@@ -107,7 +109,8 @@ package struct Quorum: Sendable {
         var request: QuorumRequest
     }
 
-    /// A replica with what a start found on disk: the whole log is synced, and its records below `committed` are committed.
+    /// A replica with what a start found on disk: the whole log is synced, and its records below `committed` are
+    /// committed.
     package init(
         local: ReplicaKey, voters: VoterHistory, state: QuorumState, log: LogOutline, committed: Offset = .zero,
         settings: QuorumSettings, seed: UInt64
@@ -123,19 +126,20 @@ package struct Quorum: Sendable {
 
     package var voters: VoterSet { voterHistory.latest }
     package var isVoter: Bool { voters.contains(local) }
-    /// Whether this replica may start an election. A voter whose removal is not committed may, without counting itself: perhaps
-    /// no other replica has all committed records.
+    /// Whether this replica may start an election. A voter whose removal is not committed may, without counting itself:
+    /// perhaps no other replica has all committed records.
     var mayStartElection: Bool { voterHistory.mayVote(local, committed: highWatermark) }
     package var isLeader: Bool { role == .leader }
     /// The leader, if it is known.
     package var leader: NodeId? { state.leader == .none || role == .resigned ? nil : state.leader }
     package var epoch: LeaderEpoch { state.epoch }
-    /// The owner has not finished all work.
-    var isWaiting: Bool { !pendingWork.isEmpty }
+    /// Whether the owner still has disk operations in progress.
+    var hasPendingWork: Bool { !pendingWork.isEmpty }
 
     // MARK: Inputs
 
-    /// Starts the replica. A former leader does not continue in its epoch, since records of that epoch may be lost (KIP-595).
+    /// Starts the replica. A former leader does not continue in its epoch, since records of that epoch may be lost
+    /// (KIP-595).
     package mutating func start(now: Instant) -> [Effect] {
         if log.lastEpoch > state.epoch {
             state = QuorumState(epoch: log.lastEpoch)
@@ -222,7 +226,7 @@ package struct Quorum: Sendable {
     mutating func advance(_ now: Instant) -> [Effect] {
         if !retryAt.isEmpty { retryAt = retryAt.filter { $0.value > now } }
         while step(now) {}
-        if isLeader, !isWaiting, !isStateDirty { serveParked(now) }
+        if isLeader, !hasPendingWork, !isStateDirty { serveParked(now) }
         if isStateDirty {
             isStateDirty = false
             begin(work: .persist(state))
@@ -248,7 +252,7 @@ package struct Quorum: Sendable {
         var earliest = electionDeadline
         if isLeader {
             earliest = min(checkQuorumAt, nextBeginEpoch)
-            if !isWaiting { earliest = min(earliest, parked.map(\.deadline).min() ?? .distantFuture) }
+            if !hasPendingWork { earliest = min(earliest, parked.map(\.deadline).min() ?? .distantFuture) }
             earliest = min(earliest, pendingVoterChange?.deadline ?? .distantFuture)
         }
         // An observer without a leader waits only for responses.
@@ -272,17 +276,18 @@ package struct Quorum: Sendable {
 
     mutating func send(_ request: QuorumRequest, to peer: NodeId) { send(request, to: .voter(peer), as: peer) }
 
-    /// The request `id` failed without a response. `isRefused`: nobody listens at the address of the peer, so its process has ended.
+    /// Handles a request that failed without a response. `isRefused` means the connection was refused, so the peer's
+    /// process has exited.
     package mutating func failed(_ id: UInt64, isRefused: Bool = false, now: Instant) -> [Effect] {
         guard let index = inFlight.firstIndex(where: { $0.id == id }) else { return advance(now) }
         let flight = inFlight.remove(at: index)
         retryAt[flight.peer] = now + settings.retryBackoff
         if case .endEpoch = flight.request { votes[flight.peer] = false }
-        // Who has ended does not vote. Two candidates with one vote each need not wait for the third.
+        // Count an exited voter as a rejection, so two candidates with one vote each do not wait for the third.
         if isRefused, role == .candidate, case .vote = flight.request { votes[flight.peer] = false }
         if case .fetch = flight.request { fetchesFromAnyVoter = true }
         if case .fetchSnapshot = flight.request { fetchesFromAnyVoter = true }
-        if isRefused, flight.peer == state.leader { leaderEnded(now) }
+        if isRefused, flight.peer == state.leader { leaderExited(now) }
         return advance(now)
     }
 

@@ -1,5 +1,5 @@
-// The messages between replicas of the quorum, without their wire format: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
-// FetchSnapshot (KIP-595, KIP-630, KIP-996). Records and bytes of snapshots are sent beside these values.
+// The messages between replicas of the quorum, without their wire format: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
+// and FetchSnapshot (KIP-595, KIP-630, KIP-996). Records and bytes of snapshots are sent beside these values.
 
 package import Basics
 
@@ -68,16 +68,16 @@ package enum QuorumRequest: Hashable, Sendable {
         package var snapshot: OffsetAndEpoch
         package var position: Int
         /// The most bytes that the replica accepts in one response.
-        package var bytesMax: Int
+        package var maxBytes: Int
 
         package init(
-            epoch: LeaderEpoch, replica: ReplicaKey, snapshot: OffsetAndEpoch, position: Int, bytesMax: Int = .max
+            epoch: LeaderEpoch, replica: ReplicaKey, snapshot: OffsetAndEpoch, position: Int, maxBytes: Int = .max
         ) {
             self.epoch = epoch
             self.replica = replica
             self.snapshot = snapshot
             self.position = position
-            self.bytesMax = bytesMax
+            self.maxBytes = maxBytes
         }
     }
 }
@@ -109,7 +109,7 @@ package struct QuorumResponse: Hashable, Sendable {
         case diverges(OffsetAndEpoch)
         case needsSnapshot(OffsetAndEpoch)
         /// The bytes that are sent beside this value. The snapshot has `size` bytes.
-        case snapshotPiece(OffsetAndEpoch, position: Int, count: Int, size: Int)
+        case snapshotChunk(OffsetAndEpoch, position: Int, count: Int, size: Int)
     }
 
     package var error: QuorumError?

@@ -1,8 +1,8 @@
 // The identity of a replica of the metadata quorum, and the state that it must not forget.
 //
-// A node that lost its log is another replica: a replica has the id of its node and the id of the log directory with the metadata
-// log (KIP-853). The state is kept in the file `quorum-state`. `Quorum` returns no message that depends on state that is not
-// synced.
+// A node that lost its log is another replica: a replica has the id of its node and the id of the log directory with
+// the metadata log (KIP-853). The state is kept in the file `quorum-state`. `Quorum` returns no message that depends on
+// state that is not synced.
 
 package import Basics
 
@@ -49,15 +49,15 @@ package struct QuorumState: Hashable, Sendable {
     }
 }
 
-/// Limits of epochs. A quorum that elects a leader each second needs 34 years to reach `epochMax`, so a greater epoch comes from
-/// a damaged file or message.
+/// Limits of epochs. A quorum that elects a leader each second needs 34 years to reach `maxEpoch`, so a greater epoch
+/// comes from a damaged file or message.
 extension QuorumState {
     /// A replica accepts any epoch up to this one from others.
-    static let epochMax = LeaderEpoch(1 << 30)
-    /// Above `epochMax` a replica accepts only epochs that are at most so much greater than its own.
-    static let epochLeapMax: Int32 = 1 << 16
+    static let maxEpoch = LeaderEpoch(1 << 30)
+    /// The largest epoch increase that a replica accepts above `maxEpoch`.
+    static let maxEpochLeap: Int32 = 1 << 16
     /// Epochs from this one on are rejected, also by a start: there would soon be none left for elections.
-    package static let epochEnd = LeaderEpoch(.max - epochLeapMax)
+    package static let epochEnd = LeaderEpoch(.max - maxEpochLeap)
 }
 
 extension LeaderEpoch {
@@ -68,7 +68,7 @@ extension LeaderEpoch {
 /// Timeouts of the quorum: `controller.quorum.*` in the configuration.
 package struct QuorumSettings: Sendable {
     package var electionTimeout: Duration = .seconds(1)
-    package var electionBackoffMax: Duration = .seconds(1)
+    package var maxElectionBackoff: Duration = .seconds(1)
     package var fetchTimeout: Duration = .seconds(2)
     package var retryBackoff: Duration = .milliseconds(20)
     /// How long the leader may park a fetch for which it has no records.

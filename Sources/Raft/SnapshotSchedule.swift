@@ -1,42 +1,42 @@
-// When to make a snapshot of the metadata, and which old snapshots and log segments to delete (KIP-630). A snapshot is due after
-// a number of bytes of records, or after a time in which records were committed.
+// When to make a snapshot of the metadata, and which old snapshots and log segments to delete (KIP-630). A snapshot is
+// due after a number of bytes of records, or after a time in which records were committed.
 
 package import Basics
 
 /// Decides when the next snapshot is due.
 package struct SnapshotSchedule: Sendable {
-    private let bytesMax: Int
+    private let maxBytes: Int
     /// Nil if only the number of bytes counts.
-    private let intervalMax: Duration?
+    private let maxInterval: Duration?
     private var bytes: Int
     private var last: Instant
     /// Whether records were committed since the last snapshot.
-    private var hasNews = false
+    private var hasNewCommits = false
 
     /// `bytes` is the size of the log after the last snapshot.
-    package init(bytesMax: Int, intervalMax: Duration?, bytes: Int, now: Instant) {
-        self.bytesMax = bytesMax
-        self.intervalMax = intervalMax
+    package init(maxBytes: Int, maxInterval: Duration?, bytes: Int, now: Instant) {
+        self.maxBytes = maxBytes
+        self.maxInterval = maxInterval
         self.bytes = bytes
         last = now
     }
 
     package mutating func appended(_ count: Int) { bytes += count }
-    package mutating func committed() { hasNews = true }
+    package mutating func committed() { hasNewCommits = true }
 
     package func isDue(at now: Instant) -> Bool {
-        guard hasNews else { return false }
-        return bytes >= bytesMax || (dueAt.map { $0 <= now } ?? false)
+        guard hasNewCommits else { return false }
+        return bytes >= maxBytes || (dueAt.map { $0 <= now } ?? false)
     }
 
     /// When the interval makes a snapshot due; nil if nothing was committed since the last one.
-    package var dueAt: Instant? { hasNews ? intervalMax.map { last + $0 } : nil }
+    package var dueAt: Instant? { hasNewCommits ? maxInterval.map { last + $0 } : nil }
 
     /// Records that a snapshot was begun.
     package mutating func began(at now: Instant) {
         bytes = 0
         last = now
-        hasNews = false
+        hasNewCommits = false
     }
 }
 
@@ -58,27 +58,28 @@ package struct SnapshotDescription: Hashable, Sendable {
 /// How much of the metadata log is kept: `metadata.max.retention.bytes` and `metadata.max.retention.ms`.
 package struct SnapshotRetention: Sendable {
     /// Nil: no limit.
-    package var bytesMax: Int?
+    package var maxBytes: Int?
     /// Nil: no limit.
-    package var ageMax: Duration?
+    package var maxAge: Duration?
 
-    package init(bytesMax: Int?, ageMax: Duration?) {
-        self.bytesMax = bytesMax
-        self.ageMax = ageMax
+    package init(maxBytes: Int?, maxAge: Duration?) {
+        self.maxBytes = maxBytes
+        self.maxAge = maxAge
     }
 
-    /// Returns the new log start offset. Deletes from the oldest snapshot on, each with the log below the next one, while all
-    /// files together are too large or the snapshot is too old. The newest snapshot stays. `snapshots` and `segments` ascend.
+    /// Returns the new log start offset. Deletes from the oldest snapshot on, each with the log below the next one,
+    /// while all files together are too large or the snapshot is too old. The newest snapshot stays. `snapshots` and
+    /// `segments` ascend.
     package func start(
-        _ snapshots: [SnapshotDescription], _ segments: [(base: Offset, size: Int)], start: Offset, now: Timestamp
+        _ snapshots: [SnapshotDescription], segments: [(base: Offset, size: Int)], start: Offset, now: Timestamp
     ) -> Offset {
         var start = start
         var total = snapshots.reduce(0) { $0 + $1.byteCount }
         for (oldest, next) in zip(snapshots, snapshots.dropFirst()) {
-            let isTooLarge = bytesMax.map { total + logSize(segments, from: start) > $0 } ?? false
+            let isTooLarge = maxBytes.map { total + logSize(segments, from: start) > $0 } ?? false
             // The timestamp comes from a file: the difference may overflow.
-            let (age, isEndless) = now.milliseconds.subtractingReportingOverflow(oldest.timestamp.milliseconds)
-            let isTooOld = ageMax.map { !isEndless && Duration.milliseconds(age) > $0 } ?? false
+            let (age, didOverflow) = now.milliseconds.subtractingReportingOverflow(oldest.timestamp.milliseconds)
+            let isTooOld = maxAge.map { !didOverflow && Duration.milliseconds(age) > $0 } ?? false
             guard isTooLarge || isTooOld else { break }
             start = max(start, next.end)
             total -= oldest.byteCount

@@ -1,7 +1,7 @@
-// The voters of the quorum as the log has them (KIP-853), and their history.
+// The quorum's voter set (KIP-853), including each voter's endpoints, and its history.
 //
-// Voters count from the record with them on, committed or not. If that record is truncated, the former voters count again.
-// Endpoints are stored for the nodes that connect.
+// A voter set takes effect when its record is appended, even before it commits. Truncating the record restores the
+// previous set.
 
 package import Basics
 
@@ -64,14 +64,14 @@ package struct VoterHistory: Hashable, Sendable {
 
     private var entries: [Entry]
 
-    /// `voters` count below the log's start offset. They are from the configuration or from a snapshot.
+    /// `voters` is the set in effect before the log start offset, from the configuration or a snapshot.
     package init(_ voters: VoterSet) { entries = [Entry(offset: .none, voters: voters)] }
 
     package var latest: VoterSet { entries[entries.count - 1].voters }
     /// The offset of the latest voters in the log; `none` if they are not from the log.
     package var latestOffset: Offset { entries[entries.count - 1].offset }
 
-    /// The voters that count for a log that ends at `end`.
+    /// The voter set in effect for a log that ends at `end`.
     package func voters(below end: Offset) -> VoterSet { (entries.last { $0.offset < end } ?? entries[0]).voters }
 
     /// Whether `key` is a voter now, or may be again if records at or above `committed` are lost.

@@ -1,4 +1,4 @@
-// One thread with a low priority, for long work that must not take time from clients. It starts with the first work.
+// A single, lazily started low-priority thread for long-running work that must not delay clients.
 
 import Environment
 import Synchronization

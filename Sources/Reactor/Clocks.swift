@@ -14,7 +14,7 @@ package struct SystemClock: Clock {
         Timestamp(milliseconds: SystemClock.read(CLOCK_REALTIME, unitsPerSecond: 1000))
     }
 
-    /// Time of all processors that the process has used.
+    /// Total CPU time used by the process.
     static var processorTime: Duration { .nanoseconds(read(CLOCK_PROCESS_CPUTIME_ID, unitsPerSecond: 1_000_000_000)) }
 
     private static func read(_ clock: clockid_t, unitsPerSecond units: Int64) -> Int64 {
@@ -26,8 +26,8 @@ package struct SystemClock: Clock {
     }
 }
 
-/// The generator of the kernel. Nobody can compute its next numbers from earlier ones: some become ids that clients see, others
-/// secret keys.
+/// The kernel's cryptographically secure generator. Required because the same source produces both client-visible IDs
+/// and secret keys.
 package struct SystemRandom: RandomSource {
     package init() {}
 

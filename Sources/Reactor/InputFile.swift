@@ -11,7 +11,7 @@ package struct InputFile: Sendable {
 
     package init(_ path: String) throws(FileError) {
         let number = unsafe martlet_open(path, MARTLET_READ)
-        guard number >= 0 else { throw FileError(errno: -number, "open", path: path) }
+        guard number >= 0 else { throw FileError(errno: -number, operation: "open", path: path) }
         descriptor = Descriptor(number)
         self.path = path
     }
@@ -21,8 +21,8 @@ package struct InputFile: Sendable {
         try StandardStream.read(descriptor.raw, into: memory, at: offset, path: path)
     }
 
-    /// Reads the whole file at `path`: a regular file, a pipe, or a file of the kernel. Returns nil if it has more than `limit`
-    /// bytes, or does not end.
+    /// Reads the whole file at `path`: a regular file, a pipe, or a file of the kernel. Returns nil if it has more than
+    /// `limit` bytes, or does not end.
     package static func contents(of path: String, limit: Int) throws(FileError) -> ByteSlice? {
         let file = try InputFile(path)
         var memory = Memory(capacity: 64 << 10)

@@ -1,8 +1,8 @@
-// Work from any thread for one loop that polls descriptors: an event loop, or that of the HTTP server. Values for a reader that has
-// nothing else to wait for go through a `WaitingQueue`.
+// A thread-safe task queue for a polling loop (an event loop or the HTTP server's loop). Consumers that do not poll use
+// `BlockingQueue` instead.
 //
-// Invariant: messages run in the order of the posts. A post wakes an event loop only if it waits or is about to, so that a post to a
-// busy one needs no system call.
+// Invariant: messages run in posting order. A post wakes the loop only if it is blocked or about to block, so posting
+// to a busy loop needs no system call.
 
 import Basics
 import CLinux
@@ -30,15 +30,18 @@ package final class Mailbox: Sendable {
 
     package init() throws(NetworkError) {
         let descriptor = martlet_wake_create()
-        guard descriptor >= 0 else { throw NetworkError(errno: -descriptor, "eventfd") }
+        guard descriptor >= 0 else { throw NetworkError(errno: -descriptor, operation: "eventfd") }
         wakeDescriptor = Descriptor(descriptor)
     }
 
     /// Adds a message, which the loop runs as soon as it can.
-    package func post(_ message: @escaping @Sendable () -> Void) { post(by: Instant(nanoseconds: .min), message) }
+    package func post(_ message: @escaping @Sendable () -> Void) {
+        post(by: Instant(nanoseconds: .min), message: message)
+    }
 
-    /// Adds a message, which the loop runs at `deadline` or earlier. Any thread may call. Drops the message after `close`.
-    func post(by deadline: Instant, _ message: @escaping @Sendable () -> Void) {
+    /// Adds a message, which the loop runs at `deadline` or earlier. Any thread may call. Drops the message after
+    /// `close`.
+    func post(by deadline: Instant, message: @escaping @Sendable () -> Void) {
         let mustWake = state.withLock { state in
             guard !state.isClosed else { return false }
             state.messages.append(Message(run: message))
@@ -61,7 +64,7 @@ package final class Mailbox: Sendable {
     }
 
     /// Records that the loop is awake, so that posts need not wake it.
-    func wake() { state.withLock { $0.waitsUntil = nil } }
+    func markAwake() { state.withLock { $0.waitsUntil = nil } }
 
     /// Exchanges the messages with `emptied`, an empty array whose memory is used again.
     func drain(into emptied: inout [Message]) {
@@ -72,8 +75,8 @@ package final class Mailbox: Sendable {
 
     func clearWake() { martlet_wake_clear(wakeDescriptor.raw) }
 
-    /// Runs the messages for a loop that cannot say when it waits, so the next post wakes it. The loop calls this before its first
-    /// wait, and after each wake. Returns false after `close`.
+    /// Runs the messages for a loop that cannot say when it waits, so the next post wakes it. The loop calls this
+    /// before its first wait, and after each wake. Returns false after `close`.
     package func runMessages() -> Bool {
         clearWake()
         let messages = state.withLock { state in

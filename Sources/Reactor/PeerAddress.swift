@@ -21,7 +21,7 @@ package struct PeerAddress: Sendable {
     package var address: SocketAddress {
         var copy = system
         let host = unsafe withUnsafeTemporaryAllocation(of: CChar.self, capacity: Int(MARTLET_ADDRESS_TEXT_MAX)) {
-            // Safety: the buffer has the room that the call needs, and ends with a zero on success.
+            // Safety: the buffer is large enough for the call and is null-terminated on success.
             text in
             guard let start = text.baseAddress, unsafe martlet_address_text(&copy, start) == 0 else { return "" }
             return unsafe String(cString: start)
@@ -33,18 +33,18 @@ package struct PeerAddress: Sendable {
     static func resolve(
         _ target: SocketAddress, listening: Bool, numericOnly: Bool = false
     ) throws(NetworkError) -> [PeerAddress] {
-        let room = 8
+        let capacity = 8
         var found: [PeerAddress] = []
-        let count = unsafe withUnsafeTemporaryAllocation(of: martlet_address.self, capacity: room) { addresses in
-            // Safety: the call fills at most `room` entries and keeps no pointer.
+        let count = unsafe withUnsafeTemporaryAllocation(of: martlet_address.self, capacity: capacity) { addresses in
+            // Safety: the call fills at most `capacity` entries and keeps no pointer.
             let start = addresses.baseAddress
             let count: Int32
             if target.host.isEmpty {
                 count = unsafe martlet_resolve(
-                    nil, target.port, listening ? 1 : 0, numericOnly ? 1 : 0, start, Int32(clamping: room))
+                    nil, target.port, listening ? 1 : 0, numericOnly ? 1 : 0, start, Int32(clamping: capacity))
             } else {
                 count = unsafe martlet_resolve(
-                    target.host, target.port, listening ? 1 : 0, numericOnly ? 1 : 0, start, Int32(clamping: room))
+                    target.host, target.port, listening ? 1 : 0, numericOnly ? 1 : 0, start, Int32(clamping: capacity))
             }
             for index in 0..<max(0, Int(count)) {
                 var address = PeerAddress()
@@ -53,9 +53,9 @@ package struct PeerAddress: Sendable {
             }
             return count
         }
-        guard count >= -9000 else { throw NetworkError(.unknownHost, "getaddrinfo", errno: count + 10000) }
-        guard count >= 0 else { throw NetworkError(errno: -count, "getaddrinfo") }
-        guard count > 0 else { throw NetworkError(.unknownHost, "getaddrinfo") }
+        guard count >= -9000 else { throw NetworkError(.unknownHost, operation: "getaddrinfo", errno: count + 10000) }
+        guard count >= 0 else { throw NetworkError(errno: -count, operation: "getaddrinfo") }
+        guard count > 0 else { throw NetworkError(.unknownHost, operation: "getaddrinfo") }
         return found
     }
 
@@ -64,7 +64,7 @@ package struct PeerAddress: Sendable {
 
 extension NetworkError {
     /// The error for an error number of the system.
-    package init(errno number: Int32, _ operation: String) {
+    package init(errno number: Int32, operation: String) {
         let kind: Kind =
             switch number {
             case ECONNREFUSED: .refused
@@ -76,6 +76,6 @@ extension NetworkError {
             case EMFILE, ENFILE: .tooManyOpenFiles
             default: .other
             }
-        self.init(kind, operation, errno: number)
+        self.init(kind, operation: operation, errno: number)
     }
 }

@@ -1,7 +1,8 @@
 // The watched descriptors of an event loop: epoll, level-triggered. Used only on the loop's thread.
 //
-// Each source has a slot. The token in the kernel is generation << 32 | slot. If a source was removed, a later event in the same
-// batch has an old generation and is ignored. The poller holds a strong reference to each source until it is removed.
+// Each source has a slot. The token in the kernel is generation << 32 | slot. If a source was removed, a later event in
+// the same batch has an old generation and is ignored. The poller holds a strong reference to each source until it is
+// removed.
 
 import CLinux
 import Environment
@@ -24,7 +25,7 @@ package struct Readiness: OptionSet, Sendable {
 protocol EventSource: AnyObject {
     func ready(_ readiness: Readiness)
     /// The loop has ended: the source must close its descriptor.
-    func loopEnds()
+    func loopDidStop()
 }
 
 struct Poller: ~Copyable {
@@ -42,13 +43,13 @@ struct Poller: ~Copyable {
 
     init() throws(NetworkError) {
         let descriptor = martlet_epoll_create()
-        guard descriptor >= 0 else { throw NetworkError(errno: -descriptor, "epoll_create1") }
+        guard descriptor >= 0 else { throw NetworkError(errno: -descriptor, operation: "epoll_create1") }
         epoll = Descriptor(descriptor)
     }
 
     /// Watches `descriptor` for `source`. `failure` and `hangUp` are always reported.
     mutating func watch(
-        _ descriptor: Int32, for readiness: Readiness, _ source: any EventSource
+        _ descriptor: Int32, for readiness: Readiness, source: any EventSource
     ) throws(NetworkError) -> Token {
         let slot = freeSlots.popLast() ?? UInt32(clamping: slots.count)
         if Int(slot) == slots.count { slots.append(Slot()) }
@@ -56,19 +57,19 @@ struct Poller: ~Copyable {
         let result = martlet_epoll_add(epoll.raw, descriptor, readiness.rawValue, token)
         guard result >= 0 else {
             freeSlots.append(slot)
-            throw NetworkError(errno: -result, "epoll_ctl")
+            throw NetworkError(errno: -result, operation: "epoll_ctl")
         }
         slots[Int(slot)].source = source
         return token
     }
 
-    func change(_ descriptor: Int32, to readiness: Readiness, _ token: Token) {
+    func change(_ descriptor: Int32, to readiness: Readiness, token: Token) {
         let result = martlet_epoll_change(epoll.raw, descriptor, readiness.rawValue, token)
         precondition(result == 0, "a watched descriptor is open (error \(-result))")
     }
 
     /// Removes a source, before its descriptor is closed. Returns the reference, which the caller drops.
-    mutating func forget(_ descriptor: Int32, _ token: Token) -> (any EventSource)? {
+    mutating func unwatch(_ descriptor: Int32, token: Token) -> (any EventSource)? {
         let result = martlet_epoll_remove(epoll.raw, descriptor)
         precondition(result == 0, "a watched descriptor is open (error \(-result))")
         let slot = Int(UInt32(truncatingIfNeeded: token))
@@ -80,7 +81,7 @@ struct Poller: ~Copyable {
     }
 
     /// Removes and returns all sources, at the end of the loop.
-    mutating func forgetAll() -> [any EventSource] {
+    mutating func unwatchAll() -> [any EventSource] {
         let left = sources
         slots = []
         freeSlots = []
@@ -98,8 +99,8 @@ struct Poller: ~Copyable {
     var sources: [any EventSource] { slots.compactMap(\.source) }
 
     /// Waits up to `nanoseconds` (below 0: forever). Returns the number of entries that were written to `ready`.
-    func wait(_ nanoseconds: Int64, _ ready: UnsafeMutablePointer<martlet_ready>) -> Int {
-        // Safety: the owner of `ready` gave it the room that the call asks for.
+    func wait(_ nanoseconds: Int64, ready: UnsafeMutablePointer<martlet_ready>) -> Int {
+        // Safety: the caller allocated `ready` with the capacity that this call requires.
         let count = unsafe martlet_epoll_wait(epoll.raw, ready, nanoseconds)
         precondition(count >= 0 || count == -EINTR, "epoll_wait (error \(-count))")
         return max(0, Int(count))

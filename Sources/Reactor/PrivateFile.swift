@@ -1,21 +1,24 @@
-// Files that only their user may read. Calls block, so only commands use them.
+// Writes files readable only by their owner. Blocking, so used only by CLI commands.
 
 import CLinux
 package import Environment
 import Glibc
 
 package enum PrivateFile {
-    /// Writes the file at the absolute `path` as a whole, with the mode 0600. Missing folders are created, with the mode 0700.
+    /// Writes the file at the absolute `path` as a whole, with the mode 0600. Missing folders are created, with the
+    /// mode 0700.
     package static func write(_ text: String, to path: String) throws(FileError) {
-        var folder = ""
+        var directory = ""
         for part in path.split(separator: "/").dropLast() {
-            folder += "/" + part
-            if unsafe mkdir(folder, 0o700) != 0, errno != EEXIST { throw FileError(errno: errno, "mkdir", path: folder) }
+            directory += "/" + part
+            if unsafe mkdir(directory, 0o700) != 0, errno != EEXIST {
+                throw FileError(errno: errno, operation: "mkdir", path: directory)
+            }
         }
         let temporary = "\(path).\(getpid())"
         _ = unsafe unlink(temporary)
         let number = unsafe open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard number >= 0 else { throw FileError(errno: errno, "open", path: path) }
+        guard number >= 0 else { throw FileError(errno: errno, operation: "open", path: path) }
         let file = Descriptor(number)
         let bytes = Array(text.utf8)
         let count = unsafe bytes.withUnsafeBufferPointer {
@@ -25,7 +28,7 @@ package enum PrivateFile {
         guard count == bytes.count, fsync(file.raw) == 0, unsafe Glibc.rename(temporary, path) == 0 else {
             let number = errno
             _ = unsafe unlink(temporary)
-            throw FileError(errno: number, "write", path: path)
+            throw FileError(errno: number, operation: "write", path: path)
         }
     }
 }

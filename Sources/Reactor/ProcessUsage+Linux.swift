@@ -14,12 +14,13 @@ extension ProcessUsage {
             transfers.first { $0.hasPrefix(name) }.flatMap { Int($0.dropFirst(name.count)) } ?? 0
         }
         return ProcessUsage(
-            processorTime: SystemClock.processorTime, residentBytes: pages * max(1, Int(sysconf(Int32(clamping: _SC_PAGESIZE)))),
+            processorTime: SystemClock.processorTime,
+            residentBytes: pages * max(1, Int(sysconf(Int32(clamping: _SC_PAGESIZE)))),
             diskReadBytes: bytes("read_bytes: "), diskWrittenBytes: bytes("write_bytes: "), startedAt: start)
     }
 
     /// These files have the size 0; their content is short.
     private static func read(_ path: String) -> String {
-        (try? RealFileSystem().open(path, .read).read(at: 0, count: 4096).string) ?? ""
+        (try? RealFileSystem().open(path, mode: .read).read(at: 0, count: 4096).string) ?? ""
     }
 }

@@ -1,7 +1,7 @@
 // The environment of a real process: event loops and pool as threads, and the kernel's clocks, files and sockets.
 //
-// Order: `make`, then `start`. Any thread may call `stop`. `join` waits until the loops have closed all connections and the pool
-// has run all queued work. The broker shuts down before `stop`.
+// Order: `make`, then `start`. Any thread may call `stop`. `join` waits until the loops have closed all connections and
+// the pool has run all queued work. The broker shuts down before `stop`.
 
 import Basics
 import CLinux
@@ -16,8 +16,9 @@ package final class RealEnvironment: Sendable {
         package var poolThreads: Int
         package var loopStackSize = 1 << 20
         package var poolStackSize = 512 << 10
-        /// The greatest size of the free receive blocks of each loop. All loops together keep an eighth of the memory at most.
-        package var idleBytesMax = 32 << 20
+        /// The maximum bytes of idle receive buffers per loop. The total across loops is also capped at one eighth of
+        /// memory.
+        package var maxIdleBytes = 32 << 20
         package var connectTimeoutMilliseconds = 10_000
 
         package init(loopCount: Int, poolThreads: Int) {
@@ -26,7 +27,7 @@ package final class RealEnvironment: Sendable {
         }
     }
 
-    /// So much freed memory stays with the process, which probably needs it again.
+    /// The amount of freed memory retained for reuse.
     private static let freedBytesKept = 8 << 20
 
     package let environment: Environment
@@ -36,7 +37,7 @@ package final class RealEnvironment: Sendable {
     private let background: BackgroundPool
     private let threads = Mutex<[Thread]>([])
 
-    private init(_ settings: Settings, _ loops: [RealLoop], _ calls: any SystemCalls, memoryBytes: Int) {
+    private init(_ settings: Settings, loops: [RealLoop], calls: any SystemCalls, memoryBytes: Int) {
         self.settings = settings
         self.loops = loops
         pool = ThreadPool()
@@ -46,12 +47,12 @@ package final class RealEnvironment: Sendable {
             clock: SystemClock(), random: SystemRandom(), loops: loops, fileSystem: RealFileSystem(calls: calls),
             network: SocketNetwork(
                 loops: loops, pool: pool, connectTimeout: .milliseconds(settings.connectTimeoutMilliseconds)),
-            pool: pool, background: background, memoryBytes: memoryBytes, usage: { ProcessUsage.current(startedAt: start) },
+            pool: pool, background: background, memoryBytes: memoryBytes,
+            usage: { ProcessUsage.current(startedAt: start) },
             returnFreedMemory: { martlet_return_freed_memory(RealEnvironment.freedBytesKept) })
     }
 
-    /// Creates an environment without starting its threads. From now on a write to a closed connection is an error and does not end
-    /// the process.
+    /// Creates an environment without starting its threads. Also ignores SIGPIPE for the whole process.
     package static func make(
         _ settings: Settings, calls: any SystemCalls = LinuxCalls()
     ) throws(NetworkError) -> RealEnvironment {
@@ -59,12 +60,12 @@ package final class RealEnvironment: Sendable {
         let pipes = martlet_ignore_broken_pipes()
         precondition(pipes == 0, "a signal handler can be set")
         let memoryBytes = MemoryLimit.current
-        let idleBytesMax = min(settings.idleBytesMax, memoryBytes / 8 / settings.loopCount)
+        let maxIdleBytes = min(settings.maxIdleBytes, memoryBytes / 8 / settings.loopCount)
         var loops: [RealLoop] = []
         for index in 0..<settings.loopCount {
-            loops.append(try RealLoop(index: index, calls: calls, idleBytesMax: idleBytesMax))
+            loops.append(try RealLoop(index: index, calls: calls, maxIdleBytes: maxIdleBytes))
         }
-        return RealEnvironment(settings, loops, calls, memoryBytes: memoryBytes)
+        return RealEnvironment(settings, loops: loops, calls: calls, memoryBytes: memoryBytes)
     }
 
     package static func make(loopCount: Int, poolThreads: Int) throws(NetworkError) -> RealEnvironment {
@@ -76,7 +77,7 @@ package final class RealEnvironment: Sendable {
         pool.start(count: settings.poolThreads, stackSize: settings.poolStackSize)
         let started = loops.map { loop in
             Thread(name: "loop-\(loop.index)", stackSize: settings.loopStackSize) {
-                Thread.preferWhenWoken()
+                Thread.reduceWakeupLatency()
                 loop.run()
             }
         }

@@ -1,11 +1,15 @@
-// The event loop: one thread that waits for sockets, messages and timers, and runs their callbacks one after the other.
+// The production event loop: one thread that waits in epoll and runs callbacks serially.
 //
-// Order of a turn: wait; ready sockets, with those of `DeferredPoller`; connections that have used up their share of sending;
-// messages; timers. After each callback the steps of `runNext` run, before anything else. They are queued, not nested, so that no
-// step runs before its caller has returned.
+// Each iteration waits for events and then handles, in order: ready sockets (including those of `DeferredPoller`),
+// connections that exhausted their send budget, posted messages, and timers. Steps queued by `runNext` run after each
+// batch of socket events or messages, and after each resumed send or timer. They never run before their caller has
+// returned.
 //
-// Invariant: only the loop's thread uses the state, except `mailbox`, `connectionCount`, `thread` and the constants. Timers have
-// the resolution of epoll_pwait2: nanoseconds, or on older kernels milliseconds, rounded up.
+// Socket errors go to the affected connection; an unexpected epoll failure is fatal. After `stop`, the loop closes all
+// event sources and discards timers and later messages.
+//
+// Invariant: only the loop's thread uses the state, except `mailbox`, `connectionCount`, `thread` and the constants.
+// Timers have the resolution of epoll_pwait2: nanoseconds, or on older kernels milliseconds, rounded up.
 
 package import Basics
 package import Bytes
@@ -15,13 +19,13 @@ import Synchronization
 
 /// The event loop of the real environment.
 ///
-/// Proof of `@unchecked Sendable`: only the thread of `run` uses the mutable state, which `assertInside` checks in every function
-/// but `post`. The rest is constant, atomic or guarded by the lock of the mailbox.
+/// Proof of `@unchecked Sendable`: only the thread of `run` uses the mutable state, which `assertInside` checks in
+/// every function but `post`. The rest is constant, atomic or guarded by the lock of the mailbox.
 @safe
 package final class RealLoop: EventLoop, @unchecked Sendable {
-    /// The greatest number of steps after one callback. Further steps run in the next turn, so that an endless chain does not block
-    /// other events.
-    private static let stepsMax = 1000
+    /// The maximum number of steps run at once. The rest are deferred so that an endless chain cannot starve other
+    /// events.
+    private static let maxSteps = 1000
 
     /// An array of bare closures would allocate a wrapper for each.
     private struct Step {
@@ -38,47 +42,47 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     private let clock = SystemClock()
 
     package private(set) var now: Instant
-    /// The number of the turn. A connection has a share of sending per turn.
-    package private(set) var turn: UInt64 = 0
+    /// The iteration counter, used to reset each connection's send budget.
+    package private(set) var iteration: UInt64 = 0
     private var poller: Poller
     private let deferredPoller: DeferredPoller
     /// Receives and sends for many connections with one system call; nil if the kernel does not support it.
     private lazy var batch = calls.transferBatch()
     /// While this is true, connections queue their data, and the loop sends that of many with one system call.
-    private(set) var gathersSends = false
+    private(set) var isBatchingSends = false
     private var timers = TimerHeap()
     private var steps: [Step] = []
     private var runningMessages: [Mailbox.Message] = []
-    /// Connections that continue to send in the next turn. Swapped with `resuming` there.
+    /// Connections that resume sending in the next iteration, when this array is swapped with `resuming`.
     private var resumed: [SocketTransport] = []
     private var resuming: [SocketTransport] = []
     /// The connections that `DeferredPoller` has reported.
     private var readable: [SocketTransport] = []
-    private var isEnding = false
-    private var turnObserver: ((Instant, Instant) -> Void)?
-    /// The observer knows the length of the present turn.
-    private var isTurnObserved = false
-    /// The connection that has sent little at last, and when: its client waits for small responses.
+    private var isStopping = false
+    private var iterationObserver: ((Instant, Instant) -> Void)?
+    /// Whether the current iteration has been reported to the observer.
+    private var isIterationObserved = false
+    /// The socket and time of the most recent small send, which indicates a latency-sensitive client.
     var lastShortSend = (socket: Int32(-1), at: Instant(nanoseconds: .min))
-    var receiving: ReceiveBlock
-    let gathering = GatherScratch()
+    var receiveBlock: ReceiveBlock
+    let gatherScratch = GatherScratch()
     // Safety: MARTLET_READY_MAX entries, from init to deinit.
     private let ready: UnsafeMutablePointer<martlet_ready>
 
     package init(
-        index: Int, calls: any SystemCalls = LinuxCalls(), idleBytesMax: Int = 32 << 20
+        index: Int, calls: any SystemCalls = LinuxCalls(), maxIdleBytes: Int = 32 << 20
     ) throws(NetworkError) {
         mailbox = try Mailbox()
         self.index = index
         self.calls = calls
-        buffers = BufferPool(idleBytesMax: idleBytesMax)
+        buffers = BufferPool(maxIdleBytes: maxIdleBytes)
         poller = try Poller()
         deferredPoller = try DeferredPoller(in: &poller)
-        receiving = ReceiveBlock()
+        receiveBlock = ReceiveBlock()
         now = clock.now
         unsafe ready = .allocate(capacity: Int(MARTLET_READY_MAX))
-        let doorbell = Doorbell(mailbox)
-        _ = try poller.watch(mailbox.wakeDescriptor.raw, for: .reading, doorbell)
+        let wakeSource = MailboxWakeSource(mailbox)
+        _ = try poller.watch(mailbox.wakeDescriptor.raw, for: .reading, source: wakeSource)
     }
 
     deinit { unsafe ready.deallocate() }
@@ -95,12 +99,12 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     package func post(_ message: @escaping @Sendable () -> Void) { post(within: .zero, message) }
 
     package func post(within delay: Duration, _ message: @escaping @Sendable () -> Void) {
-        mailbox.post(by: delay > .zero ? clock.now + delay : Instant(nanoseconds: .min), message)
+        mailbox.post(by: delay > .zero ? clock.now + delay : Instant(nanoseconds: .min), message: message)
     }
 
-    package func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken {
+    package func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
         assertInside()
-        return timers.schedule(at: instant, action)
+        return timers.schedule(at: instant, action: action)
     }
 
     package func cancel(_ token: TimerToken) {
@@ -114,9 +118,9 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         steps.append(Step(run: action))
     }
 
-    package func observeTurns(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {
+    package func observeIterations(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {
         assertInside()
-        turnObserver = observer
+        iterationObserver = observer
     }
 
     // MARK: Running
@@ -124,23 +128,23 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     /// Runs the loop until `stop`, on the calling thread.
     package func run() {
         thread.store(Thread.currentIdentity, ordering: .relaxed)
-        while !isEnding { runTurn() }
+        while !isStopping { runIteration() }
         end()
         thread.store(0, ordering: .relaxed)
     }
 
     /// Ends the loop after all messages that were posted before, and closes its connections. Any thread may call.
-    package func stop() { post { self.isEnding = true } }
+    package func stop() { post { self.isStopping = true } }
 
-    private func runTurn() {
-        turn &+= 1
+    private func runIteration() {
+        iteration &+= 1
         let last = now
-        isTurnObserved = false
-        let count = unsafe poller.wait(waitingTime(), ready)
+        isIterationObserved = false
+        let count = unsafe poller.wait(pollTimeout(), ready: ready)
         now = clock.now
-        // The loop did not wait, so the last turn ended when this one began.
-        if !isTurnObserved { turnObserver?(last, now) }
-        mailbox.wake()
+        // The loop did not block, so the previous iteration ended when this one began.
+        if !isIterationObserved { iterationObserver?(last, now) }
+        mailbox.markAwake()
         for index in 0..<count {
             // Safety: the poller filled `count` entries.
             let event = unsafe ready[index]
@@ -148,7 +152,8 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
             source.ready(Readiness(rawValue: event.events))
         }
         if deferredPoller.isDue { pollDeferred() }
-        // After all events, so that the requests of several connections are written together, and their responses sent together.
+        // After all events, so that the requests of several connections are written together, and their responses sent
+        // together.
         runSteps()
         runResumed()
         runMessages()
@@ -157,38 +162,40 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
 
     /// Reads the events of `DeferredPoller`, and repeats that after a pause as long as there are any.
     private func pollDeferred() {
-        let count = unsafe deferredPoller.poller.wait(0, ready)
+        let count = unsafe deferredPoller.poller.wait(0, ready: ready)
         var others: [Int] = []
         for index in 0..<count {
             // Safety: the poller filled `count` entries.
             let event = unsafe ready[index]
-            if event.events == MARTLET_READABLE, let transport = deferredPoller.poller.source(event.token) as? SocketTransport {
+            if event.events == MARTLET_READABLE,
+                let transport = deferredPoller.poller.source(event.token) as? SocketTransport
+            {
                 readable.append(transport)
             } else {
                 others.append(index)
             }
         }
-        receiveTogether()
+        receiveBatched()
         for index in others {
             // Safety: as above.
             let event = unsafe ready[index]
             deferredPoller.poller.source(event.token)?.ready(Readiness(rawValue: event.events))
         }
-        guard deferredPoller.eventsPolled(count, poller) else { return }
-        _ = timers.schedule(at: now + DeferredPoller.pause) {
+        guard deferredPoller.eventsPolled(count, main: poller) else { return }
+        _ = timers.schedule(at: now + DeferredPoller.pollInterval) {
             self.pollDeferred()
             self.runResumed()
         }
     }
 
-    /// Receives for all `readable` connections with one system call, if the kernel supports it. Immediate responses are sent
-    /// together, too.
-    private func receiveTogether() {
+    /// Receives for all `readable` connections with one system call, if the kernel supports it. Immediate responses are
+    /// sent together, too.
+    private func receiveBatched() {
         if readable.count > 1, let batch {
             batch.receive(for: readable)
-            gathersSends = true
+            isBatchingSends = true
             for (index, transport) in readable.enumerated() { transport.received(index, of: batch) }
-            gathersSends = false
+            isBatchingSends = false
         } else {
             for transport in readable { transport.ready(.reading) }
         }
@@ -196,21 +203,21 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     }
 
     /// The nanoseconds until the next timer or queued work; below 0 for none.
-    private func waitingTime() -> Int64 {
-        guard resumed.isEmpty, steps.isEmpty, !deferredPoller.isDue, !isEnding else { return 0 }
+    private func pollTimeout() -> Int64 {
+        guard resumed.isEmpty, steps.isEmpty, !deferredPoller.isDue, !isStopping else { return 0 }
         let next = timers.nextInstant()
         if let next, next <= now { return 0 }
         guard mailbox.prepareToWait(until: next ?? .distantFuture) else { return 0 }
         let end = clock.now
-        isTurnObserved = true
-        turnObserver?(now, end)
+        isIterationObserved = true
+        iterationObserver?(now, end)
         return next.map { max(0, ($0 - end).wholeNanoseconds) } ?? -1
     }
 
     private func runSteps() {
         guard !steps.isEmpty else { return }
         var done = 0
-        while done < steps.count, done < RealLoop.stepsMax {
+        while done < steps.count, done < RealLoop.maxSteps {
             let step = steps[done]
             done += 1
             step.run()
@@ -222,22 +229,22 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
         runSteps()
         guard !resumed.isEmpty else { return }
         swap(&resumed, &resuming)
-        let togetherCount = sendTogether()
+        let batchedCount = sendBatched()
         for (index, transport) in resuming.enumerated() {
-            transport.continueSending(after: index < togetherCount ? batch?.sent(index) ?? 0 : 0)
+            transport.continueSending(after: index < batchedCount ? batch?.sent(index) ?? 0 : 0)
             runSteps()
         }
         resuming.removeAll(keepingCapacity: true)
     }
 
-    /// Sends for all connections with a single piece, with one system call. Moves them to the front of `resuming`, and returns
-    /// their number.
-    private func sendTogether() -> Int {
-        let count = min(resuming.partition { $0.only == nil }, TransferBatch.socketsMax)
+    /// Sends for all connections that have exactly one queued chunk, in one system call. Moves them to the front of
+    /// `resuming` and returns their count.
+    private func sendBatched() -> Int {
+        let count = min(resuming.partition { $0.singleChunk == nil }, TransferBatch.maxSockets)
         guard count > 1, let batch else { return 0 }
         batch.send(for: resuming.prefix(count))
         // Before the callbacks, which may send more.
-        for index in 0..<count { resuming[index].sentTogether(batch.sent(index)) }
+        for index in 0..<count { resuming[index].didSendBatched(batch.sent(index)) }
         return count
     }
 
@@ -259,16 +266,16 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
 
     private func end() {
         for source in poller.sources + deferredPoller.poller.sources {
-            source.loopEnds()
+            source.loopDidStop()
             runSteps()
         }
         mailbox.close()
         while !steps.isEmpty { runSteps() }
         // Released after the loop's own fields are set, since the release of these objects may call the loop.
-        let dropped = (resumed, timers, poller.forgetAll(), deferredPoller.poller.forgetAll())
+        let dropped = (resumed, timers, poller.unwatchAll(), deferredPoller.poller.unwatchAll())
         resumed = []
         timers = TimerHeap()
-        turnObserver = nil
+        iterationObserver = nil
         _ = dropped
     }
 }
@@ -284,41 +291,42 @@ struct Watch {
 // Functions for the sources of the loop.
 extension RealLoop {
     func watch(
-        _ descriptor: Int32, for readiness: Readiness, isDeferred: Bool = false, _ source: any EventSource
+        _ descriptor: Int32, for readiness: Readiness, isDeferred: Bool = false, source: any EventSource
     ) throws(NetworkError) -> Watch {
         assertInside()
         let token =
             isDeferred
-            ? try deferredPoller.poller.watch(descriptor, for: readiness, source)
-            : try poller.watch(descriptor, for: readiness, source)
+            ? try deferredPoller.poller.watch(descriptor, for: readiness, source: source)
+            : try poller.watch(descriptor, for: readiness, source: source)
         return Watch(descriptor: descriptor, isDeferred: isDeferred, token: token)
     }
 
     func change(_ watch: Watch, to readiness: Readiness) {
         if watch.isDeferred {
-            deferredPoller.poller.change(watch.descriptor, to: readiness, watch.token)
+            deferredPoller.poller.change(watch.descriptor, to: readiness, token: watch.token)
         } else {
-            poller.change(watch.descriptor, to: readiness, watch.token)
+            poller.change(watch.descriptor, to: readiness, token: watch.token)
         }
     }
 
-    func forget(_ watch: Watch) {
+    func unwatch(_ watch: Watch) {
         let dropped =
             watch.isDeferred
-            ? deferredPoller.poller.forget(watch.descriptor, watch.token) : poller.forget(watch.descriptor, watch.token)
+            ? deferredPoller.poller.unwatch(watch.descriptor, token: watch.token)
+            : poller.unwatch(watch.descriptor, token: watch.token)
         _ = dropped
     }
 
-    /// Calls `continueSending` in the next turn, or after the next read of `DeferredPoller`.
-    func resumeInNextTurn(_ transport: SocketTransport) { resumed.append(transport) }
+    /// Calls `continueSending` in the next iteration, or after the next poll of `DeferredPoller`.
+    func resumeInNextIteration(_ transport: SocketTransport) { resumed.append(transport) }
 }
 
-/// The mailbox's descriptor. The event only clears it; the messages run later in the turn.
-private final class Doorbell: EventSource {
+/// The event source for the mailbox's eventfd. It only clears the wakeup; messages run later in the iteration.
+private final class MailboxWakeSource: EventSource {
     private let mailbox: Mailbox
 
     init(_ mailbox: Mailbox) { self.mailbox = mailbox }
 
     func ready(_ readiness: Readiness) { mailbox.clearWake() }
-    func loopEnds() {}
+    func loopDidStop() {}
 }

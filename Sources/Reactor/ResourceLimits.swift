@@ -1,5 +1,4 @@
-// The memory and the processors that this process may use: those of the machine, or what its control group allows in a container or
-// under a service manager.
+// Detects the memory and CPUs available to this process, taking cgroup limits into account.
 
 import Bytes
 import CLinux
@@ -9,15 +8,16 @@ import Glibc
 package enum MemoryLimit {
     /// Bytes of memory that this process may use.
     package static var current: Int {
-        let machine = max(1, Int(sysconf(Int32(clamping: _SC_PHYS_PAGES)))) * max(1, Int(sysconf(Int32(clamping: _SC_PAGESIZE))))
-        return min(machine, ofGroups(ControlGroups.read) ?? machine)
+        let machine =
+            max(1, Int(sysconf(Int32(clamping: _SC_PHYS_PAGES)))) * max(1, Int(sysconf(Int32(clamping: _SC_PAGESIZE))))
+        return min(machine, cgroupLimit(ControlGroups.read) ?? machine)
     }
 
-    /// Returns the lowest limit of the control groups of the process, of version 1 or 2; nil if there is none. `read` returns the
-    /// content of a file, nil if there is none.
-    package static func ofGroups(_ read: (String) -> String?) -> Int? {
-        ControlGroups.folders(of: "memory", read).compactMap { folder, isFirstVersion in
-            let text = read(folder + (isFirstVersion ? "/memory.limit_in_bytes" : "/memory.max"))
+    /// Returns the lowest limit of the control groups of the process, of version 1 or 2; nil if there is none. `read`
+    /// returns the content of a file, nil if there is none.
+    package static func cgroupLimit(_ read: (String) -> String?) -> Int? {
+        ControlGroups.directories(of: "memory", read: read).compactMap { directory, isV1 in
+            let text = read(directory + (isV1 ? "/memory.limit_in_bytes" : "/memory.max"))
             return text.flatMap { Int($0.prefix { $0.isNumber }) }.flatMap { $0 > 0 ? $0 : nil }
         }.min()
     }
@@ -27,18 +27,18 @@ package enum ProcessorLimit {
     /// The number of processors that this process may use.
     package static var current: Int {
         let allowed = max(1, Int(martlet_count_processors()))
-        return min(allowed, ofGroups(ControlGroups.read) ?? allowed)
+        return min(allowed, cgroupLimit(ControlGroups.read) ?? allowed)
     }
 
-    /// Returns the lowest limit of the control groups of the process, of version 1 or 2, rounded up to whole processors; nil if there is
-    /// none. `read` returns the content of a file, nil if there is none.
-    package static func ofGroups(_ read: (String) -> String?) -> Int? {
-        ControlGroups.folders(of: "cpu", read).compactMap { folder, isFirstVersion in
-            // Microseconds of all processors together in each period. Without a limit the first is `max` or -1.
+    /// Returns the lowest limit of the control groups of the process, of version 1 or 2, rounded up to whole
+    /// processors; nil if there is none. `read` returns the content of a file, nil if there is none.
+    package static func cgroupLimit(_ read: (String) -> String?) -> Int? {
+        ControlGroups.directories(of: "cpu", read: read).compactMap { directory, isV1 in
+            // The CPU quota and period in microseconds. An unlimited quota is `max` or -1.
             let text =
-                isFirstVersion
-                ? (read(folder + "/cpu.cfs_quota_us") ?? "") + " " + (read(folder + "/cpu.cfs_period_us") ?? "")
-                : read(folder + "/cpu.max") ?? ""
+                isV1
+                ? (read(directory + "/cpu.cfs_quota_us") ?? "") + " " + (read(directory + "/cpu.cfs_period_us") ?? "")
+                : read(directory + "/cpu.max") ?? ""
             let numbers = text.split(whereSeparator: \.isWhitespace).map { Int($0) ?? 0 }
             guard numbers.count == 2, numbers[0] > 0, numbers[1] > 0 else { return nil }
             return (numbers[0] - 1) / numbers[1] + 1
@@ -51,25 +51,26 @@ private enum ControlGroups {
     /// Returns the content of a file; nil if there is none.
     static func read(_ path: String) -> String? {
         // These files have the size 0; their content is short.
-        try? RealFileSystem().open(path, .read).read(at: 0, count: 1 << 16).string
+        try? RealFileSystem().open(path, mode: .read).read(at: 0, count: 1 << 16).string
     }
 
-    /// Returns the directories with the limits of `controller`: those of the group of the process and of all groups above it, whose limits
-    /// apply, too. In a container the lower groups may have no directory. `read` returns the content of a file, nil if there is none.
-    static func folders(
-        of controller: String, _ read: (String) -> String?
+    /// Returns the directories with the limits of `controller`: those of the group of the process and of all groups
+    /// above it, whose limits apply, too. In a container the lower groups may have no directory. `read` returns the
+    /// content of a file, nil if there is none.
+    static func directories(
+        of controller: String, read: (String) -> String?
     ) -> [(path: String, isFirstVersion: Bool)] {
         var found: [(String, Bool)] = []
         for line in (read("/proc/self/cgroup") ?? "").split(separator: "\n") {
             // `number:controllers:path`; version 2 has no controllers here.
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard parts.count == 3 else { continue }
-            let isFirstVersion = parts[1].split(separator: ",").contains { $0 == controller }
-            guard isFirstVersion || parts[1].isEmpty else { continue }
-            let root = isFirstVersion ? "/sys/fs/cgroup/" + controller : "/sys/fs/cgroup"
+            let isV1 = parts[1].split(separator: ",").contains { $0 == controller }
+            guard isV1 || parts[1].isEmpty else { continue }
+            let root = isV1 ? "/sys/fs/cgroup/" + controller : "/sys/fs/cgroup"
             var names = parts[2].split(separator: "/")
             while true {
-                found.append((names.isEmpty ? root : root + "/" + names.joined(separator: "/"), isFirstVersion))
+                found.append((names.isEmpty ? root : root + "/" + names.joined(separator: "/"), isV1))
                 guard names.popLast() != nil else { break }
             }
         }

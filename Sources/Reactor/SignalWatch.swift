@@ -32,14 +32,14 @@ final class SignalWatch: EventSource {
             // Safety: the two numbers are adjacent.
             unsafe martlet_signal_pipe(bytes.baseAddress?.assumingMemoryBound(to: Int32.self))
         }
-        guard result >= 0 else { throw NetworkError(errno: -result, "pipe2") }
+        guard result >= 0 else { throw NetworkError(errno: -result, operation: "pipe2") }
         reading = Descriptor(ends.0)
         writing = Descriptor(ends.1)
         self.action = action
         for signal in ProcessSignal.allCases { _ = martlet_signal_route(signal.number, writing.raw) }
     }
 
-    func begin(on loop: RealLoop) throws(NetworkError) { _ = try loop.watch(reading.raw, for: .reading, self) }
+    func begin(on loop: RealLoop) throws(NetworkError) { _ = try loop.watch(reading.raw, for: .reading, source: self) }
 
     func ready(_ readiness: Readiness) {
         while true {
@@ -49,7 +49,7 @@ final class SignalWatch: EventSource {
         }
     }
 
-    func loopEnds() {
+    func loopDidStop() {
         for signal in ProcessSignal.allCases { _ = martlet_signal_route(signal.number, -1) }
     }
 }

@@ -1,4 +1,5 @@
-// The standard streams of a program, as bytes. Calls block, so only command-line programs use them, outside of event loops.
+// The standard streams of a program, as bytes. Calls block, so only command-line programs use them, outside of event
+// loops.
 
 package import Bytes
 package import Environment
@@ -36,7 +37,7 @@ package enum StandardStream: Int32, Sendable {
             }
             if count >= 0 { return count }
             let number = errno
-            guard number == EINTR else { throw FileError(.inputOutput, "read", path: path, errno: number) }
+            guard number == EINTR else { throw FileError(.inputOutput, operation: "read", path: path, errno: number) }
         }
     }
 
@@ -53,23 +54,23 @@ package enum StandardStream: Int32, Sendable {
                 continue
             }
             let number = errno
-            guard number == EINTR else { throw FileError(.inputOutput, "write", path: path, errno: number) }
+            guard number == EINTR else { throw FileError(.inputOutput, operation: "write", path: path, errno: number) }
         }
     }
 
     /// The error number of a stream without a reader.
     package static var brokenPipe: Int32 { EPIPE }
 
-    /// Asks for a password on the terminal, which does not show what is typed. Nil without a terminal, or at its end.
-    package static func askPassword(_ question: String) -> String? {
+    /// Prompts for a password with echo disabled. Returns nil at EOF or if stdin is not a terminal.
+    package static func readPassword(_ prompt: String) -> String? {
         guard StandardStream.input.isTerminal else { return nil }
         var before = termios()
         guard unsafe tcgetattr(STDIN_FILENO, &before) == 0 else { return nil }
         var hidden = before
         hidden.c_lflag &= ~tcflag_t(ECHO)
-        // What was typed before the question is no password.
+        // Discard input typed before the prompt.
         guard unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden) == 0 else { return nil }
-        Process.write(question, toError: true)
+        Process.write(prompt, toError: true)
         defer {
             _ = unsafe tcsetattr(STDIN_FILENO, TCSAFLUSH, &before)
             Process.write("\n", toError: true)

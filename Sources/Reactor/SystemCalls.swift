@@ -1,8 +1,8 @@
-// The system calls for sockets and open files. Tests replace them, to simulate a full socket, an interrupted call, a short write or
-// a failing disk.
+// The system calls for sockets and open files. Tests replace them, to simulate a full socket, an interrupted call, a
+// short write or a failing disk.
 //
-// Rule: a result below 0 is a negated errno, and nothing here retries. `LinuxCalls` has no size, so that the protocol costs no
-// allocation. Any thread may call.
+// Rule: a result below 0 is a negated errno, and nothing here retries. `LinuxCalls` has no size, so that the protocol
+// costs no allocation. Any thread may call.
 
 package import CLinux
 
@@ -10,8 +10,8 @@ package import CLinux
 package protocol SystemCalls: Sendable {
     /// recv: returns the number of bytes, 0 at the end of the stream.
     func receive(_ socket: Int32, into target: UnsafeMutableRawBufferPointer) -> Int
-    /// sendmsg of `pieces`. `more` says that further data follows at once.
-    func send(_ socket: Int32, _ pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int
+    /// sendmsg of `chunks`. `more` says that further data follows at once.
+    func send(_ socket: Int32, chunks: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int
     /// Creates a batch for receives and sends with one system call; nil if the kernel does not support it.
     func transferBatch() -> TransferBatch?
     /// sendfile: returns the number of bytes, 0 at the end of the file.
@@ -20,14 +20,14 @@ package protocol SystemCalls: Sendable {
     func accept(_ socket: Int32, peer: inout PeerAddress) -> Int32
     /// pread: returns the number of bytes, 0 at the end of the file.
     func read(_ file: Int32, at position: Int, into target: UnsafeMutableRawBufferPointer) -> Int
-    /// pwritev of at most 1024 pieces.
-    func write(_ file: Int32, at position: Int, _ pieces: UnsafeBufferPointer<martlet_piece>) -> Int
+    /// pwritev of at most 1024 buffers.
+    func write(_ file: Int32, at position: Int, chunks: UnsafeBufferPointer<martlet_piece>) -> Int
     /// fdatasync.
     func sync(_ file: Int32) -> Int32
     /// fsync of an open directory.
-    func syncFolder(_ folder: Int32) -> Int32
+    func syncDirectory(_ directory: Int32) -> Int32
     /// syncfs of the file system of an open directory.
-    func syncDisk(_ folder: Int32) -> Int32
+    func syncDisk(_ directory: Int32) -> Int32
     /// ftruncate.
     func truncate(_ file: Int32, to size: Int) -> Int32
 }
@@ -46,8 +46,8 @@ package struct LinuxCalls: SystemCalls {
         unsafe martlet_receive(socket, target.baseAddress, target.count)
     }
 
-    package func send(_ socket: Int32, _ pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
-        unsafe martlet_send(socket, pieces.baseAddress, pieces.count, more ? 1 : 0)
+    package func send(_ socket: Int32, chunks: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
+        unsafe martlet_send(socket, chunks.baseAddress, chunks.count, more ? 1 : 0)
     }
 
     package func transferBatch() -> TransferBatch? { TransferBatch() }
@@ -64,15 +64,15 @@ package struct LinuxCalls: SystemCalls {
         unsafe martlet_read_at(file, target.baseAddress, target.count, Int64(position))
     }
 
-    package func write(_ file: Int32, at position: Int, _ pieces: UnsafeBufferPointer<martlet_piece>) -> Int {
-        unsafe martlet_write_at(file, pieces.baseAddress, Int32(clamping: pieces.count), Int64(position))
+    package func write(_ file: Int32, at position: Int, chunks: UnsafeBufferPointer<martlet_piece>) -> Int {
+        unsafe martlet_write_at(file, chunks.baseAddress, Int32(clamping: chunks.count), Int64(position))
     }
 
     package func sync(_ file: Int32) -> Int32 { martlet_sync_data(file) }
 
-    package func syncFolder(_ folder: Int32) -> Int32 { martlet_sync_all(folder) }
+    package func syncDirectory(_ directory: Int32) -> Int32 { martlet_sync_all(directory) }
 
-    package func syncDisk(_ folder: Int32) -> Int32 { martlet_sync_disk(folder) }
+    package func syncDisk(_ directory: Int32) -> Int32 { martlet_sync_disk(directory) }
 
     package func truncate(_ file: Int32, to size: Int) -> Int32 { martlet_truncate(file, Int64(size)) }
 }

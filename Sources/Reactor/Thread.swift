@@ -1,4 +1,4 @@
-// Threads with small stacks, and locks with a condition. No other file starts threads.
+// Wrappers for pthreads with small stacks and for condition variables. No other file starts threads.
 
 import CLinux
 import Glibc
@@ -15,7 +15,7 @@ package final class Thread: @unchecked Sendable {
     }
 
     /// Starts a thread that runs `body`, with `stackSize` bytes of stack. Linux keeps 15 bytes of `name`.
-    package init(name: String, stackSize: Int, _ body: @escaping @Sendable () -> Void) {
+    package init(name: String, stackSize: Int, body: @escaping @Sendable () -> Void) {
         // Safety: the attributes live during this call; the boxed body is released by the new thread, which is
         // certain to run because creation is checked.
         var attributes = pthread_attr_t()
@@ -43,12 +43,13 @@ package final class Thread: @unchecked Sendable {
     /// Lets the system prefer the other threads of the process to the calling one.
     package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 10) }
 
-    /// Leaves the processor for a moment: a thread that waits for it could else wait until the next tick. Unlike `sched_yield` it gives up
-    /// nothing of the caller's share.
-    package static func giveWay() { usleep(1) }
+    /// Briefly yields the CPU so that a runnable thread need not wait for the next scheduler tick. Unlike
+    /// `sched_yield`, this does not forfeit the caller's CPU share.
+    package static func yieldProcessor() { usleep(1) }
 
-    /// Lets the calling thread run soon after it wakes, where the kernel can do that. Its share of the processor stays the same.
-    static func preferWhenWoken() { martlet_shorten_time_slice(500_000) }
+    /// Lets the calling thread run soon after it wakes, where the kernel can do that. Its share of the processor stays
+    /// the same.
+    static func reduceWakeupLatency() { martlet_shorten_time_slice(500_000) }
 
     /// The id of the calling thread. No other running thread has the same.
     package static var currentIdentity: UInt { UInt(pthread_self()) }
@@ -59,7 +60,7 @@ package final class Thread: @unchecked Sendable {
 /// Proof of `@unchecked Sendable`: the two system objects are made for sharing; they stay at one address from init to
 /// deinit, and nothing else is stored.
 @safe
-package final class WaitPoint: @unchecked Sendable {
+package final class ConditionLock: @unchecked Sendable {
     // Safety: both valid from init to deinit.
     private let lock: UnsafeMutablePointer<pthread_mutex_t>
     private let condition: UnsafeMutablePointer<pthread_cond_t>
@@ -97,8 +98,8 @@ package final class WaitPoint: @unchecked Sendable {
     /// Releases the lock until the thread is woken. Only inside `locked`. May return without a wake.
     package func wait() { unsafe pthread_cond_wait(condition, lock) }
 
-    /// Releases the lock until the thread is woken, or until `nanoseconds` on the monotonic clock. Returns false if that time has
-    /// passed.
+    /// Releases the lock until the thread is woken, or until `nanoseconds` on the monotonic clock. Returns false if
+    /// that time has passed.
     package func wait(untilNanoseconds nanoseconds: Int64) -> Bool {
         var time = timespec(
             tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))

@@ -1,7 +1,6 @@
-// A pool of threads with one queue of work.
+// A thread pool with a single FIFO queue.
 //
-// Invariant: each piece of work runs once. Work that was queued before `stop` runs, later work is dropped. Any thread may call
-// `run`.
+// Invariant: tasks queued before `stop` run exactly once; later tasks are dropped. `run` is thread-safe.
 
 import Environment
 import Glibc
@@ -34,7 +33,7 @@ package final class ThreadPool: Pool {
     }
 
     private let queue = Mutex(Queue())
-    private let arrivals = WaitPoint()
+    private let workAvailable = ConditionLock()
 
     package init() {}
 
@@ -49,10 +48,10 @@ package final class ThreadPool: Pool {
 
     package func run(_ work: @escaping @Sendable () -> Void) {
         queue.withLock { if !$0.isStopped { $0.work.append(work) } }
-        arrivals.locked { arrivals.wakeOne() }
+        workAvailable.locked { workAvailable.wakeOne() }
     }
 
-    package func forEach(_ count: Int, _ body: @escaping @Sendable (Int) -> Void) {
+    package func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) {
         let shared = ForEach(count: count, body: body)
         let helpers = min(queue.withLock { $0.threads.count }, count - 1)
         for _ in 0..<max(0, helpers) { run { shared.work() } }
@@ -68,8 +67,8 @@ package final class ThreadPool: Pool {
             } else if isStopped {
                 return
             } else {
-                arrivals.locked {
-                    while queue.withLock({ !$0.hasWork && !$0.isStopped }) { arrivals.wait() }
+                workAvailable.locked {
+                    while queue.withLock({ !$0.hasWork && !$0.isStopped }) { workAvailable.wait() }
                 }
             }
         }
@@ -82,7 +81,7 @@ package final class ThreadPool: Pool {
             defer { queue.threads = [] }
             return queue.threads
         }
-        arrivals.locked { arrivals.wakeAll() }
+        workAvailable.locked { workAvailable.wakeAll() }
         for thread in threads { thread.join() }
     }
 }
@@ -93,7 +92,7 @@ private final class ForEach: Sendable {
     private let body: @Sendable (Int) -> Void
     private let next = Atomic(0)
     private let done = Atomic(0)
-    private let end = WaitPoint()
+    private let end = ConditionLock()
 
     init(count: Int, body: @escaping @Sendable (Int) -> Void) {
         self.count = count

@@ -1,10 +1,11 @@
-// The timers of one loop: a binary heap, ordered by instant and then by the order of scheduling. Used only on the loop's thread.
+// The timers of one loop: a binary heap, ordered by instant and then by the order of scheduling. Used only on the
+// loop's thread.
 //
 //     heap:    (instant, sequence, slot) ... the earliest on top
 //     actions: slot -> action and generation; a token is generation << 32 | slot
 //
-// `cancel` empties the slot at once, so that the captures of the action are released, and leaves the entry in the heap. If more
-// than half of the entries are cancelled, the heap is rebuilt.
+// `cancel` empties the slot at once, so that the captures of the action are released, and leaves the entry in the heap.
+// If more than half of the entries are cancelled, the heap is rebuilt.
 
 import Basics
 import Environment
@@ -36,7 +37,7 @@ struct TimerHeap {
     /// The number of timers that are still to run.
     var count: Int { heap.count - cancelled }
 
-    mutating func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken {
+    mutating func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
         let slot: UInt32
         if let free = freeSlots.popLast() {
             slot = free
@@ -52,11 +53,13 @@ struct TimerHeap {
         return TimerToken(rawValue: UInt64(generation) << 32 | UInt64(slot))
     }
 
-    /// Cancels a timer and returns its action. The caller releases it after the heap was changed, since the release of its captures
-    /// may cancel other timers.
+    /// Cancels a timer and returns its action. The caller releases it after the heap was changed, since the release of
+    /// its captures may cancel other timers.
     mutating func cancel(_ token: TimerToken) -> (() -> Void)? {
         let slot = UInt32(truncatingIfNeeded: token.rawValue)
-        guard Int(slot) < slots.count, slots[Int(slot)].generation == UInt32(clamping: token.rawValue >> 32) else { return nil }
+        guard Int(slot) < slots.count, slots[Int(slot)].generation == UInt32(clamping: token.rawValue >> 32) else {
+            return nil
+        }
         let action = slots[Int(slot)].action
         free(slot)
         cancelled += 1

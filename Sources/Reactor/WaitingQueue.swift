@@ -1,13 +1,12 @@
-// Brings values to one reader that has no event loop, and waits for them: a thread, or a task. Work for a loop that polls goes through
-// a `Mailbox`.
+// A queue for a single consumer (a thread or task) that has no event loop. Polling loops use `Mailbox` instead.
 //
-// The `async` side is in `MartletClient`, so that a node has no code that needs Swift's runtime for tasks.
+// The `async` API is in `MartletClient`, so that the broker does not depend on the Swift concurrency runtime.
 
 package import Basics
 import Synchronization
 
-/// Any thread may put; one reader takes.
-package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
+/// Supports multiple producer threads and one consumer.
+package final class BlockingQueue<Value: Sendable, Failure: Error>: Sendable {
     private struct State {
         var values: [Value] = []
         /// What follows the last value: nil, or an error.
@@ -15,7 +14,7 @@ package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
         var waiter: (@Sendable () -> Void)?
     }
 
-    private let point = WaitPoint()
+    private let condition = ConditionLock()
     private let state = Mutex(State())
 
     package init() {}
@@ -31,8 +30,8 @@ package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
         wake()
     }
 
-    /// Ends the stream. `takeFirst` returns the remaining values, and then `error` if there is one. Later calls change nothing but the
-    /// values.
+    /// Ends the stream. `takeFirst` returns the remaining values, and then `error` if there is one. Later calls change
+    /// nothing but the values.
     package func end(_ error: Failure? = nil, dropsRest: Bool = false) {
         state.withLock { state in
             if state.end == nil { state.end = error.map { .failure($0) } ?? .success(nil) }
@@ -50,12 +49,14 @@ package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
         }
     }
 
-    package func contains(where predicate: (Value) -> Bool) -> Bool { state.withLock { $0.values.contains(where: predicate) } }
+    package func contains(where predicate: (Value) -> Bool) -> Bool {
+        state.withLock { $0.values.contains(where: predicate) }
+    }
 
     /// Makes the reader check the queue again.
     package func wake() {
         state.withLock { $0.waiter.take() }?()
-        point.locked { point.wakeAll() }
+        condition.locked { condition.wakeAll() }
     }
 
     /// Calls `waiter` once: now if `takeFirst` has a result, or else at the next `wake`.
@@ -75,24 +76,28 @@ package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
 
     /// Blocks the thread until there are values, and removes them in order. For a stream without an end.
     package func takeAll() -> [Value] where Failure == Never {
-        point.locked {
+        condition.locked {
             while true {
                 let taken = state.withLock { exchange(&$0.values, with: []) }
                 if !taken.isEmpty { return taken }
-                point.wait()
+                condition.wait()
             }
         }
     }
 }
 
 extension Confinement {
-    /// Runs `body` inside the loop, and waits for the first value that it gives to its argument. Not for the thread of the loop.
-    package func wait<Value: Sendable>(_ body: @escaping @Sendable (@escaping @Sendable (Value) -> Void) -> Void) -> Value {
-        let queue = WaitingQueue<Value, Never>()
+    /// Runs `body` on the loop and blocks until it calls its completion. Must not be called on the loop's thread.
+    package func wait<Value: Sendable>(_ body: @escaping @Sendable (@escaping @Sendable (Value) -> Void) -> Void)
+        -> Value
+    {
+        let queue = BlockingQueue<Value, Never>()
         post { body { queue.put($0) } }
         return queue.takeAll()[0]
     }
 
-    /// Makes an object inside the loop, and waits for it. Not for the thread of the loop.
-    package func make<Value>(_ body: @escaping @Sendable () -> Value) -> Confined<Value> { wait { $0(Confined(body(), to: self)) } }
+    /// Creates an object on the loop and blocks until it is ready. Must not be called on the loop's thread.
+    package func make<Value>(_ body: @escaping @Sendable () -> Value) -> Confined<Value> {
+        wait { $0(Confined(body(), to: self)) }
+    }
 }

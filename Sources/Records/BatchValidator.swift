@@ -1,7 +1,8 @@
-// Validation of a batch from a producer, before the leader appends it: the header, the checksum, and each record. A valid batch is
-// appended unchanged. The rules are those of Kafka's LogValidator.
+// Validation of a batch from a producer, before the leader appends it: the header, the checksum, and each record. A
+// valid batch is appended unchanged. The rules are those of Kafka's LogValidator.
 //
-// An error of the whole batch ends the validation. Errors of single records are collected, since the response lists them (KIP-467).
+// An error of the whole batch ends the validation. Errors of single records are collected, since the response lists
+// them (KIP-467).
 
 package import Basics
 import Bytes
@@ -63,8 +64,8 @@ package enum BatchError: Error, Equatable, Sendable {
 
 /// The properties of a valid batch.
 package struct ValidatedBatch: Sendable {
-    /// The greatest timestamp of the records, and the first record that has it. The header may have another one; Kafka corrects it,
-    /// with the checksum, before it appends the batch.
+    /// The greatest timestamp of the records, and the first record that has it. The header may have another one; Kafka
+    /// corrects it, with the checksum, before it appends the batch.
     package var maxTimestamp = Timestamp.none
     package var maxTimestampOffsetDelta: Int32 = -1
     /// The decompressed size of the records.
@@ -79,7 +80,7 @@ package struct ValidatedBatch: Sendable {
 
 extension RecordBatch {
     /// The greatest number of invalid records that the response lists.
-    package static let faultsMax = 1000
+    package static let maxFaults = 1000
 
     /// Validates a batch from a producer.
     package func validate(_ rules: BatchRules) throws(BatchError) -> ValidatedBatch {
@@ -87,9 +88,9 @@ extension RecordBatch {
         guard hasValidChecksum else { throw .wrongChecksum }
         var walk = BatchWalk()
         do throws(RecordError) {
-            if !walk.readShortRecords(self, rules) {
+            if !walk.readShortRecords(self, rules: rules) {
                 walk = BatchWalk()
-                try walk.read(self, rules)
+                try walk.read(self, rules: rules)
             }
         } catch {
             throw .unreadable(error)
@@ -118,37 +119,41 @@ private struct BatchWalk {
     var faults: [InvalidRecord] = []
     var faultCount = 0
 
-    /// Reads an uncompressed batch of short records without a `RecordReader`, which costs more than one of them. Returns false for any
-    /// other batch, and for a malformed one.
-    mutating func readShortRecords(_ batch: RecordBatch, _ rules: BatchRules) -> Bool {
+    /// Reads an uncompressed batch of short records without a `RecordReader`, which costs more than one of them.
+    /// Returns false for any other batch, and for a malformed one.
+    mutating func readShortRecords(_ batch: RecordBatch, rules: BatchRules) -> Bool {
         let header = batch.header
         guard header.compressionId == 0, header.hasPossibleOffsets else { return false }
-        var (cursor, seen) = (ByteReader(batch.payload), OwnHeaders())
+        var cursor = ByteReader(batch.payload)
+        var seen = OwnHeaders()
         for index in 0..<header.recordCount {
             guard let record = cursor.readShortRecord(&seen) else { return false }
-            check(record, at: index, header, rules)
+            check(record, at: index, header: header, rules: rules)
         }
-        (found.expandedCount, found.hasTtl, found.hasDelay) = (cursor.position, seen.hasTtl, seen.hasDelay)
+        found.expandedCount = cursor.position
+        found.hasTtl = seen.hasTtl
+        found.hasDelay = seen.hasDelay
         return cursor.remaining == 0
     }
 
     @inline(never)
-    mutating func read(_ batch: RecordBatch, _ rules: BatchRules) throws(RecordError) {
+    mutating func read(_ batch: RecordBatch, rules: BatchRules) throws(RecordError) {
         var reader = try RecordReader(batch, expansionLimit: rules.expansionLimit)
         let header = batch.header
         var index: Int32 = 0
         while true {
             let short = reader.nextSummary()
             guard let record = try short == nil ? reader.nextSummaryOfAny() : short else { break }
-            check(record, at: index, header, rules)
+            check(record, at: index, header: header, rules: rules)
             index += 1
         }
         found.expandedCount = reader.expandedCount
-        (found.hasTtl, found.hasDelay) = (reader.seen.hasTtl, reader.seen.hasDelay)
+        found.hasTtl = reader.seen.hasTtl
+        found.hasDelay = reader.seen.hasDelay
     }
 
     @inline(__always)
-    private mutating func check(_ record: RecordSummary, at index: Int32, _ header: BatchHeader, _ rules: BatchRules) {
+    private mutating func check(_ record: RecordSummary, at index: Int32, header: BatchHeader, rules: BatchRules) {
         if record.offsetDelta != Int(index) {
             add(.offsetOutOfOrder(found: Int32(truncatingIfNeeded: record.offsetDelta), expected: index), at: index)
         }
@@ -169,6 +174,6 @@ private struct BatchWalk {
     @inline(never)
     private mutating func add(_ kind: InvalidRecord.Kind, at index: Int32) {
         faultCount += 1
-        if faults.count < RecordBatch.faultsMax { faults.append(InvalidRecord(batchIndex: index, kind: kind)) }
+        if faults.count < RecordBatch.maxFaults { faults.append(InvalidRecord(batchIndex: index, kind: kind)) }
     }
 }

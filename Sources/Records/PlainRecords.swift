@@ -16,8 +16,8 @@ package struct PlainRecord: Hashable, Sendable {
 }
 
 extension RecordBatch {
-    /// Encodes `records`, of which there is at least one, as an uncompressed batch that begins at `baseOffset`. `transaction` has the
-    /// producer whose transaction they belong to.
+    /// Encodes `records`, of which there is at least one, as an uncompressed batch that begins at `baseOffset`.
+    /// `transaction` has the producer whose transaction they belong to.
     package init(
         plain records: [PlainRecord], at baseOffset: Offset, epoch: LeaderEpoch, timestamp: Timestamp, isControl: Bool,
         transaction: (producerId: Int64, epoch: Int16)? = nil
@@ -39,8 +39,8 @@ extension RecordBatch {
         self = builder.finishPlain()
     }
 
-    /// Decodes all records with their offsets, without headers. Only for batches that the broker has written, which are small.
-    /// `expansionLimit` is the greatest decompressed size.
+    /// Decodes all records with their offsets, without headers. Only for batches that the broker has written, which are
+    /// small. `expansionLimit` is the greatest decompressed size.
     package func plainRecords(
         expansionLimit: Int = 1 << 26
     ) throws(RecordError) -> [(offset: Offset, record: PlainRecord)] {

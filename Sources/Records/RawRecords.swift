@@ -1,5 +1,5 @@
-// Records without compression as they lie one after the other, for who copies some of them without decoding. Only for bytes that a broker
-// has written.
+// Records without compression as they lie one after the other, for who copies some of them without decoding. Only for
+// bytes that a broker has written.
 
 package import Bytes
 
@@ -40,11 +40,13 @@ package struct RawRecords: Sequence, IteratorProtocol {
             let length = Int(try reader.readVarint("length"))
             guard length > 0, length <= reader.remaining else { return nil }
             let end = reader.position + length
-            try reader.skip(1, "attributes")
-            let (timestampDelta, offsetDelta) = (try reader.readVarlong("timestampDelta"), try reader.readVarint("offsetDelta"))
+            try reader.skip(1, field: "attributes")
+            let timestampDelta = try reader.readVarlong("timestampDelta")
+            let offsetDelta = try reader.readVarint("offsetDelta")
             guard case let body = reader.position, body <= end else { return nil }
             reader.skip(to: end)
-            return RawRecord(timestampDelta: timestampDelta, offsetDelta: offsetDelta, range: start..<end, body: body..<end)
+            return RawRecord(
+                timestampDelta: timestampDelta, offsetDelta: offsetDelta, range: start..<end, body: body..<end)
         } catch {
             return nil
         }

@@ -25,20 +25,23 @@ package struct Record: Sendable {
     /// The encoded headers, which were validated.
     package let headerBytes: ByteSlice
 
-    /// A copy with its own bytes, so that the batch need not stay in memory. Keys and values end after `partMax` bytes.
-    package func copied(partMax: Int = .max) -> Record {
-        func copy(_ bytes: ByteSlice) -> ByteSlice { ByteSlice(bytes.prefix(partMax).array) }
+    /// A copy with its own bytes, so that the batch need not stay in memory. Keys and values end after `maxPart` bytes.
+    package func copied(maxPart: Int = .max) -> Record {
+        func copy(_ bytes: ByteSlice) -> ByteSlice { ByteSlice(bytes.prefix(maxPart).array) }
         return Record(
-            offset: offset, offsetDelta: offsetDelta, isLogAppendTime: isLogAppendTime, timestamp: timestamp, key: key.map(copy),
+            offset: offset, offsetDelta: offsetDelta, isLogAppendTime: isLogAppendTime, timestamp: timestamp,
+            key: key.map(copy),
             value: value.map(copy), headerCount: headerCount, headerBytes: ByteSlice(headerBytes.array))
     }
 
     /// The value of the last header with this key; nil if there is none, or if it is null.
     package func header(_ key: String) -> ByteSlice? {
-        var (reader, found) = (ByteReader(headerBytes), ByteSlice?.none)
+        var reader = ByteReader(headerBytes)
+        var found: ByteSlice?
         do throws(DecodeError) {
             for _ in 0..<headerCount {
-                let (name, value) = (try reader.readPart("headerKey"), try reader.readPart("headerValue"))
+                let name = try reader.readPart("headerKey")
+                let value = try reader.readPart("headerValue")
                 if name?.isText(key) ?? false { found = value }
             }
         } catch {
@@ -75,8 +78,8 @@ package struct RecordHeader: Equatable, Sendable {
     }
 }
 
-/// The positions of the parts of a record. Without slices, so that validation needs no reference counting. Positions count from the
-/// start of the reader's bytes.
+/// The positions of the parts of a record. Without slices, so that validation needs no reference counting. Positions
+/// count from the start of the reader's bytes.
 struct RecordShape {
     /// The position of the attributes, after the length.
     var start: Int
@@ -107,8 +110,8 @@ struct RecordShape {
         timestampDelta = try reader.readVarlong("timestampDelta")
         offsetStart = reader.position
         offsetDelta = try reader.readVarint("offsetDelta")
-        key = try reader.passPart(end, "key")
-        value = try reader.passPart(end, "value")
+        key = try reader.skipPart(end, field: "key")
+        value = try reader.skipPart(end, field: "value")
         headerCount = Int(try reader.readVarint("headerCount"))
         guard headerCount >= 0 else { throw reader.failure(.negativeLength(headerCount), "headerCount") }
         // The shortest header takes two bytes.
@@ -117,8 +120,10 @@ struct RecordShape {
         }
         let headersStart = reader.position
         for _ in 0..<headerCount {
-            if try reader.passPart(end, "headerKey").isNull { throw reader.failure(.unexpectedNull, "headerKey") }
-            _ = try reader.passPart(end, "headerValue")
+            if try reader.skipPart(end, field: "headerKey").isNull {
+                throw reader.failure(.unexpectedNull, "headerKey")
+            }
+            _ = try reader.skipPart(end, field: "headerValue")
         }
         // The last field may end after the record.
         guard reader.position == end else { throw reader.failure(.lengthTooLarge(length), "length") }
@@ -128,7 +133,7 @@ struct RecordShape {
 
 extension Record {
     /// Decodes the record at the positions of `shape` in `bytes`.
-    init(_ shape: RecordShape, _ bytes: ByteSlice, in batch: BatchHeader) {
+    init(_ shape: RecordShape, bytes: ByteSlice, in batch: BatchHeader) {
         offsetDelta = shape.offsetDelta
         offset = batch.baseOffset + Int64(shape.offsetDelta)
         isLogAppendTime = batch.isLogAppendTime
@@ -151,17 +156,17 @@ extension ByteReader {
     /// Reads bytes with a varint length. Any negative length is null, as in Kafka.
     mutating func readPart(_ field: StaticString) throws(DecodeError) -> ByteSlice? {
         let length = try readVarint(field)
-        return length < 0 ? nil : try readSlice(Int(length), field)
+        return length < 0 ? nil : try readSlice(Int(length), field: field)
     }
 
     /// Skips bytes with a varint length, which must end at or before `end`.
-    fileprivate mutating func passPart(_ end: Int, _ field: StaticString) throws(DecodeError) -> RecordShape.Part {
+    fileprivate mutating func skipPart(_ end: Int, field: StaticString) throws(DecodeError) -> RecordShape.Part {
         let length = Int(try readVarint(field))
         guard length >= 0 else { return RecordShape.Part(position: position, count: -1) }
         guard length <= end - position else {
             throw failure(.truncated(needed: length, remaining: max(0, end - position)), field)
         }
-        try skip(length, field)
+        try skip(length, field: field)
         return RecordShape.Part(position: position - length, count: length)
     }
 }

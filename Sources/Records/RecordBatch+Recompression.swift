@@ -4,8 +4,8 @@ import Basics
 package import Bytes
 
 extension RecordBatch {
-    /// Returns a batch with the same records and header, compressed with `target`. The decompressed records are in memory, at most
-    /// `expansionLimit` bytes.
+    /// Returns a batch with the same records and header, compressed with `target`. The decompressed records are in
+    /// memory, at most `expansionLimit` bytes.
     package func recompressed(
         _ target: CompressionType, level: Int?, expansionLimit: Int
     ) throws(RecordError) -> ByteSlice {

@@ -1,9 +1,9 @@
-// Batches with a part of their records, as compaction writes them, and as a leader stores them without delayed records and
-// without second copies.
+// Batches with a part of their records, as compaction writes them, and as a leader stores them without delayed records
+// and without second copies.
 //
-// The remaining records are copied without decoding keys, values and headers. The header keeps base offset, last offset, producer,
-// sequence number and leader epoch, so that the batch covers the same offsets as before. Only a delete horizon (KIP-534) changes
-// the timestamp deltas, since it replaces the base timestamp.
+// The remaining records are copied without decoding keys, values and headers. The header keeps base offset, last
+// offset, producer, sequence number and leader epoch, so that the batch covers the same offsets as before. Only a
+// delete horizon (KIP-534) changes the timestamp deltas, since it replaces the base timestamp.
 
 package import Basics
 package import Bytes
@@ -36,7 +36,7 @@ extension RecordBatch {
     package func selectRecords(_ stays: (Record, _ sent: Timestamp) -> Bool) throws(RecordError) -> RecordSelection {
         try selectShapes { shape, content in
             stays(
-                Record(shape, content, in: header),
+                Record(shape, bytes: content, in: header),
                 Timestamp(milliseconds: header.baseTimestamp.milliseconds &+ shape.timestampDelta))
         }
     }
@@ -57,19 +57,22 @@ extension RecordBatch {
         return selection
     }
 
-    /// Returns a produced batch with the selected records alone. Each of them gets the header that `added` returns for its index.
+    /// Returns a produced batch with the selected records alone. Each of them gets the header that `added` returns for
+    /// its index.
     package func reduced(
         to selection: RecordSelection, adding added: (Int) -> RecordHeader? = { _ in nil }
     ) throws(RecordError) -> RecordBatch {
         let bytes =
-            selection.isEmpty ? emptied() : try encoded(keeping: selection, deleteHorizon: nil, expansionLimit: .max, adding: added)
-        guard var made = RecordBatch(bytes) else { preconditionFailure("a batch that was just encoded is one") }
-        made.hasTtl = hasTtl
-        return made
+            selection.isEmpty
+            ? emptied() : try encoded(keeping: selection, deleteHorizon: nil, expansionLimit: .max, adding: added)
+        guard var created = RecordBatch(bytes) else { preconditionFailure("a batch that was just encoded is one") }
+        created.hasTtl = hasTtl
+        return created
     }
 
-    /// Encodes a batch with the selected records and the same compression. `deleteHorizon` is the time when its tombstones may be
-    /// removed; nil keeps the present one. Throws if the kept records have more than `expansionLimit` bytes.
+    /// Encodes a batch with the selected records and the same compression. `deleteHorizon` is the time when its
+    /// tombstones may be removed; nil keeps the present one. Throws if the kept records have more than `expansionLimit`
+    /// bytes.
     package func encoded(
         keeping selection: RecordSelection, deleteHorizon: Timestamp?, expansionLimit: Int,
         adding added: (Int) -> RecordHeader? = { _ in nil }

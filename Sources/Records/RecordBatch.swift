@@ -33,7 +33,7 @@ package struct BatchHeader: Hashable, Sendable {
     /// The length field of a batch without records: `size` without `logOverhead`.
     static let lengthWithoutRecords: Int32 = 49
     /// The greatest size of the records, since the length field has 32 bits.
-    package static let payloadMax = Int(Int32.max - lengthWithoutRecords)
+    package static let maxPayload = Int(Int32.max - lengthWithoutRecords)
 
     @usableFromInline package var baseOffset: Offset
     /// The size of the whole batch, from the base offset on.
@@ -65,7 +65,7 @@ package struct BatchHeader: Hashable, Sendable {
 
     /// Returns the length field of a batch with `payload`. Throws `tooLarge` if it does not fit into 32 bits.
     static func length(of payload: ByteSlice) throws(CompressionError) -> Int32 {
-        guard payload.count <= payloadMax else { throw .tooLarge(limit: payloadMax) }
+        guard payload.count <= maxPayload else { throw .tooLarge(limit: maxPayload) }
         return lengthWithoutRecords + Int32(truncatingIfNeeded: payload.count)
     }
 
@@ -143,11 +143,12 @@ package struct RecordBatch: Sendable {
         bytes.patch(epoch.rawValue, at: 12)
     }
 
-    /// Changes the batch to LogAppendTime (KIP-32): sets attribute bit 3 and the max timestamp, and computes the checksum.
+    /// Changes the batch to LogAppendTime (KIP-32): sets attribute bit 3 and the max timestamp, and computes the
+    /// checksum.
     package mutating func stampAppendTime(_ time: Timestamp) { setTimes(isLogAppendTime: true, max: time) }
 
-    /// Corrects the timestamp type and the max timestamp in the header if a client has set them wrongly. Computes the checksum only
-    /// then.
+    /// Corrects the timestamp type and the max timestamp in the header if a client has set them wrongly. Computes the
+    /// checksum only then.
     package mutating func setTimes(isLogAppendTime: Bool, max time: Timestamp) {
         guard header.isLogAppendTime != isLogAppendTime || header.maxTimestamp != time else { return }
         bytes.patch(isLogAppendTime ? header.attributes | 8 : header.attributes & ~8, at: 21)

@@ -1,5 +1,5 @@
-// Encoding of record batches, for clients and for records of the broker itself. Compaction and recompression change existing
-// batches (`RecordBatch+Selection`, `RecordBatch+Recompression`).
+// Encoding of record batches, for clients and for records of the broker itself. Compaction and recompression change
+// existing batches (`RecordBatch+Selection`, `RecordBatch+Recompression`).
 //
 // Records are appended in the order of their offsets. `finish` writes the header and computes the checksum.
 
@@ -15,7 +15,8 @@ package struct RecordBatchBuilder: ~Copyable {
     package var baseSequence: Int32 = -1
     package var isTransactional = false
     package var isControl = false
-    /// The delta of the batch's last offset, if that is not the last record's, as in a batch without records that fills a gap.
+    /// The delta of the batch's last offset, if that is not the last record's, as in a batch without records that fills
+    /// a gap.
     package var lastOffsetDelta: Int32?
 
     package private(set) var recordCount: Int32 = 0
@@ -33,14 +34,15 @@ package struct RecordBatchBuilder: ~Copyable {
     package var byteCount: Int { BatchHeader.size + records.count }
 
     /// The greatest possible size of a record with these parts.
-    package static func sizeMax(key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) -> Int {
+    package static func maxSize(key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) -> Int {
         let headerBytes = headers.reduce(0) { $0 + 10 + $1.key.utf8.count + ($1.value?.count ?? 0) }
         return 36 + (key?.count ?? 0) + (value?.count ?? 0) + headerBytes
     }
 
     /// Appends a record, with the next offset.
-    package mutating func append(timestamp: Timestamp, key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) {
-        beginRecord(timestamp, bodySize: RecordBatchBuilder.bodySize(key, value, headers))
+    package mutating func append(timestamp: Timestamp, key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = [])
+    {
+        beginRecord(timestamp, bodySize: RecordBatchBuilder.bodySize(key, value: value, headers: headers))
         records.writePart(key)
         records.writePart(value)
         records.writeVarint(Int32(truncatingIfNeeded: headers.count))
@@ -57,7 +59,8 @@ package struct RecordBatchBuilder: ~Copyable {
         let base = baseTimestamp ?? timestamp
         baseTimestamp = base
         let timestampDelta = timestamp.milliseconds &- base.milliseconds
-        records.writeVarint(Int32(truncatingIfNeeded: 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(recordCount) + bodySize))
+        records.writeVarint(
+            Int32(truncatingIfNeeded: 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(recordCount) + bodySize))
         records.writeInteger(Int8(0))
         records.writeVarlong(timestampDelta)
         records.writeVarint(recordCount)
@@ -65,7 +68,7 @@ package struct RecordBatchBuilder: ~Copyable {
         recordCount += 1
     }
 
-    private static func bodySize(_ key: ByteSlice?, _ value: ByteSlice?, _ headers: [RecordHeader]) -> Int {
+    private static func bodySize(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader]) -> Int {
         func sizeOfPart(_ part: ByteSlice?) -> Int {
             guard let part else { return 1 }
             return sizeOfVarint(Int32(truncatingIfNeeded: part.count)) + part.count

@@ -11,7 +11,8 @@ package struct RecordFilter: Sendable {
     private let headerName: String
     private let headerValue: ByteSlice?
 
-    /// `key` is a part of the key, `text` one of the value. `header` is `NAME`, or `NAME=VALUE` with a part of the value.
+    /// `key` is a part of the key, `text` one of the value. `header` is `NAME`, or `NAME=VALUE` with a part of the
+    /// value.
     package init(key: String = "", text: String = "", header: String = "") {
         terms = (key, text, header)
         self.key = ByteSlice(key.utf8)
@@ -24,7 +25,8 @@ package struct RecordFilter: Sendable {
     package var isEmpty: Bool { key.isEmpty && text.isEmpty && headerName.isEmpty && headerValue == nil }
 
     package func matches(_ record: Record) -> Bool {
-        guard key.isEmpty || record.key?.firstRange(of: key) != nil, text.isEmpty || record.value?.firstRange(of: text) != nil
+        guard key.isEmpty || record.key?.firstRange(of: key) != nil,
+            text.isEmpty || record.value?.firstRange(of: text) != nil
         else {
             return false
         }

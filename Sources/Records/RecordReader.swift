@@ -1,8 +1,8 @@
 // Decoding of the records of one batch.
 //
-// Uncompressed records are views of the batch. Compressed records are views of a block into which the reader decompresses. It uses
-// the block again unless a record that the caller still has is in it. So the memory is that of one block, whatever the size of the
-// batch. The block grows only for a larger record, as the bytes arrive.
+// Uncompressed records are views of the batch. Compressed records are views of a block into which the reader
+// decompresses. It uses the block again unless a record that the caller still has is in it. So the memory is that of
+// one block, whatever the size of the batch. The block grows only for a larger record, as the bytes arrive.
 
 package import Basics
 package import Bytes
@@ -61,7 +61,7 @@ package struct RecordReader {
             return
         }
         do throws(CompressionError) {
-            decompressor = try Decompressor(type, batch.payload, limit: expansionLimit)
+            decompressor = try Decompressor(type, bytes: batch.payload, limit: expansionLimit)
         } catch {
             throw .compression(error)
         }
@@ -71,7 +71,7 @@ package struct RecordReader {
     /// Returns the next record; nil after the last one. Throws if bytes are missing or left over.
     package mutating func next() throws(RecordError) -> Record? {
         guard let shape = try nextShape() else { return nil }
-        return Record(shape, cursor.bytes, in: header)
+        return Record(shape, bytes: cursor.bytes, in: header)
     }
 
     /// The bytes in which the positions of the last shape count.
@@ -109,7 +109,8 @@ package struct RecordReader {
         return shape
     }
 
-    /// Reads the next record if it is well-formed, in memory and short, as most are. Otherwise returns nil and reads nothing.
+    /// Reads the next record if it is well-formed, in memory and short, as most are. Otherwise returns nil and reads
+    /// nothing.
     mutating func nextSummary() -> RecordSummary? {
         guard index < Int(header.recordCount), let summary = cursor.readShortRecord(&seen) else { return nil }
         index += 1
@@ -139,7 +140,7 @@ package struct RecordReader {
             guard !isDrained, let decompressor else { return false }
             var held = cursor.bytes.offset + cursor.position..<cursor.bytes.offset + cursor.bytes.count
             cursor = ByteReader(.empty)
-            let target = makeRoom(&held, needed)
+            let target = reserveCapacity(&held, needed: needed)
             block = target
             do throws(CompressionError) {
                 let added = try decompressor.read(into: target, at: held.upperBound)
@@ -152,9 +153,9 @@ package struct RecordReader {
         return true
     }
 
-    /// Returns a block with free space after `held`, the unread bytes of the present block: the same block if it has space, or if
-    /// no record uses it and `held` can move to its start; otherwise a new one.
-    private mutating func makeRoom(_ held: inout Range<Int>, _ needed: Int) -> Memory {
+    /// Returns a block with free space after `held`, the unread bytes of the present block: the same block if it has
+    /// space, or if no record uses it and `held` can move to its start; otherwise a new one.
+    private mutating func reserveCapacity(_ held: inout Range<Int>, needed: Int) -> Memory {
         let isOurs = isKnownUniquelyReferenced(&block)
         if isOurs, held.isEmpty { held = 0..<0 }
         if let block, held.upperBound < block.capacity { return block }

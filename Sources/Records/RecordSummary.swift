@@ -30,8 +30,8 @@ struct OwnHeaders {
 }
 
 extension ByteReader {
-    /// Reads a record if it is well-formed, complete and short, as most are. Otherwise returns nil and reads nothing. The validation of
-    /// produced records takes most of its time here.
+    /// Reads a record if it is well-formed, complete and short, as most are. Otherwise returns nil and reads nothing.
+    /// The validation of produced records takes most of its time here.
     @inline(__always)
     mutating func readShortRecord(_ seen: inout OwnHeaders) -> RecordSummary? {
         var at = position

@@ -1,5 +1,5 @@
-// Sends changes of in-sync sets from the leaders on this node to the controller (KIP-497): one AlterPartition request at a
-// time, and all changes that arrive meanwhile in the next one.
+// Sends changes of in-sync sets from the leaders on this node to the controller (KIP-497): one AlterPartition request
+// at a time, and all changes that arrive meanwhile in the next one.
 //
 // Owner: loop 0. A change without a response is repeated unchanged until a response or the metadata show its result.
 
@@ -35,14 +35,14 @@ final class AlterPartitionSender {
     }
 
     /// Limits the partitions in one request.
-    private static let requestMax = 1000
+    private static let maxRequest = 1000
 
     /// Time after which a request is built again, since the broker epoch may have changed.
     private static let requestTimeout: Duration = .seconds(10)
 
-    /// Adds a change. It replaces a waiting one of the same partition, since a request names a partition once and only the
-    /// newest change counts.
-    func add(_ partition: Partition, _ proposal: InSyncProposal) {
+    /// Adds a change. It replaces a waiting one of the same partition, since a request names a partition once and only
+    /// the newest change counts.
+    func add(_ partition: Partition, proposal: InSyncProposal) {
         loop.assertInside()
         waiting.removeAll { $0.partition === partition }
         waiting.append(Change(partition: partition, proposal: proposal))
@@ -54,10 +54,10 @@ final class AlterPartitionSender {
     private func sendNext() {
         guard !isRequestInFlight, !isClosed, !waiting.isEmpty else { return }
         isRequestInFlight = true
-        let changes = Array(waiting.prefix(AlterPartitionSender.requestMax))
+        let changes = Array(waiting.prefix(AlterPartitionSender.maxRequest))
         waiting.removeFirst(changes.count)
         controllerClient.send(request(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
-            self.handleResponse(changes, try? $0.get())
+            self.handleResponse(changes, response: try? $0.get())
         }
     }
 
@@ -66,7 +66,7 @@ final class AlterPartitionSender {
             $0.brokerId = service.node.nodeId.rawValue
             $0.brokerEpoch = service.node.brokerEpoch
             for change in changes {
-                let data = AlterPartitionRequest.PartitionData(change.partition.id.partition, change.proposal)
+                let data = AlterPartitionRequest.PartitionData(change.partition.id.partition, proposal: change.proposal)
                 if let index = $0.topics.firstIndex(where: { $0.topicId == change.partition.topicId }) {
                     $0.topics[index].partitions.append(data)
                 } else {
@@ -80,7 +80,7 @@ final class AlterPartitionSender {
         }
     }
 
-    private func handleResponse(_ changes: [Change], _ response: AlterPartitionResponse?) {
+    private func handleResponse(_ changes: [Change], response: AlterPartitionResponse?) {
         precondition(isRequestInFlight, "one request for in-sync sets is in flight at a time")
         isRequestInFlight = false
         var mustRetry = false
@@ -110,7 +110,9 @@ final class AlterPartitionSender {
     private static func result(of partition: Partition, in response: AlterPartitionResponse) -> InSyncResponse? {
         guard !response.errorCode.isError else { return nil }
         let topic = response.topics.first { $0.topicId == partition.topicId }
-        guard let data = topic?.partitions.first(where: { $0.partitionIndex == partition.id.partition }) else { return nil }
+        guard let data = topic?.partitions.first(where: { $0.partitionIndex == partition.id.partition }) else {
+            return nil
+        }
         switch data.errorCode {
         case .none:
             return .decided(
@@ -129,7 +131,7 @@ final class AlterPartitionSender {
 
 extension AlterPartitionRequest.PartitionData {
     /// `leaderRecoveryState` keeps its default, recovered: a leader has nothing to recover after an unclean election.
-    fileprivate init(_ index: Int32, _ proposal: InSyncProposal) {
+    fileprivate init(_ index: Int32, proposal: InSyncProposal) {
         self.init()
         partitionIndex = index
         leaderEpoch = proposal.leaderEpoch.rawValue
@@ -146,15 +148,19 @@ extension AlterPartitionRequest.PartitionData {
 
 extension ReplicaService {
     /// Proposes a new in-sync set for `partition` if one is due. Any thread may call.
-    package func proposeInSyncChange(_ partition: Partition, _ eligible: [NodeId: Int64]) {
-        guard let proposal = partition.proposal(at: node.environment.clock.now, lagMax: replicaLagMax, eligible: eligible) else {
+    package func proposeInSyncChange(_ partition: Partition, eligible: [NodeId: Int64]) {
+        guard
+            let proposal = partition.proposal(at: node.environment.clock.now, maxLag: maxReplicaLag, eligible: eligible)
+        else {
             return
         }
-        node.controllerLoop.post { self.state.withLock { $0.alterPartitionSender }?.value.add(partition, proposal) }
+        node.controllerLoop.post {
+            self.state.withLock { $0.alterPartitionSender }?.value.add(partition, proposal: proposal)
+        }
     }
 
-    /// Proposes new in-sync sets where due, for all partitions that this node leads in the topics `ids`, or in all topics.
-    /// Inside the controller's loop.
+    /// Proposes new in-sync sets where due, for all partitions that this node leads in the topics `ids`, or in all
+    /// topics. Inside the controller's loop.
     func proposeInSyncChanges(_ ids: Set<Uuid>? = nil) {
         let view = view
         let eligible = view.eligibleEpochs
@@ -164,14 +170,14 @@ extension ReplicaService {
             else { continue }
             for (index, partition) in topic.image.sortedPartitions where partition.leader == node.nodeId {
                 guard partition.replicas.count > 1 || partition.isRecovering else { continue }
-                if let replica = topic.replicas[index] { proposeInSyncChange(replica, eligible) }
+                if let replica = topic.replicas[index] { proposeInSyncChange(replica, eligible: eligible) }
             }
         }
     }
 }
 
-/// How often the in-sync sets of partitions that this node leads have shrunk and grown. A healthy cluster has neither. Any thread may
-/// call.
+/// How often the in-sync sets of partitions that this node leads have shrunk and grown. A healthy cluster has neither.
+/// Any thread may call.
 package final class InSyncChanges: Sendable {
     private let shrinks = Atomic(0)
     private let expansions = Atomic(0)

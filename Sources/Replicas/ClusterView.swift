@@ -1,5 +1,5 @@
-// The cluster as a loop sees it: the committed image, and the replicas of this node by topic. A view never changes. A newer one
-// shares all topics without changes, and every loop gets it by a message.
+// The cluster as a loop sees it: the committed image, and the replicas of this node by topic. A view never changes. A
+// newer one shares all topics without changes, and every loop gets it by a message.
 
 package import Basics
 package import ClusterImage
@@ -22,7 +22,8 @@ package final class TopicView: Sendable {
     package var name: String { image.name }
     package var id: Uuid { image.id }
 
-    /// Returns the replica of a partition on `node`, which is this node. There is none in service if its log has failed.
+    /// Returns the replica of a partition on `node`, which is this node. There is none in service if its log has
+    /// failed.
     package func replica(_ index: Int32, at node: NodeId) throws(PartitionError) -> Partition {
         guard let partition = image.partitions[index] else { throw .unknownPartition }
         guard let replica = replicas[index] else { throw partition.replicas.contains(node) ? .storage : .notLeader }
@@ -63,7 +64,9 @@ package final class ClusterView: Sendable {
 
     /// Returns the broker epoch of `broker` if it may be in sync: it is unfenced and does not shut down (KIP-841).
     package func eligibleEpoch(of broker: NodeId) -> Int64? {
-        guard let registered = image.brokers[broker], !registered.isFenced, !registered.isShuttingDown else { return nil }
+        guard let registered = image.brokers[broker], !registered.isFenced, !registered.isShuttingDown else {
+            return nil
+        }
         return registered.epoch
     }
 
@@ -72,15 +75,15 @@ package final class ClusterView: Sendable {
         image.brokers.compactMapValues { $0.isFenced || $0.isShuttingDown ? nil : $0.epoch }
     }
 
-    /// The broker that responses name as the controller. Any broker forwards requests to the active controller, so this is the
-    /// one that responds.
+    /// The broker that responses name as the controller. Any broker forwards requests to the active controller, so this
+    /// is the one that responds.
     package func contact(for broker: NodeId) -> NodeId {
         let live = liveBrokers
         return live.contains { $0.id == broker } ? broker : live.first?.id ?? .none
     }
 
-    /// The brokers in metadata responses, by id: all unfenced ones and this one. librdkafka forgets each broker that a response
-    /// does not name, and with the last one it may stop for good.
+    /// The brokers in metadata responses, by id: all unfenced ones and this one. librdkafka forgets each broker that a
+    /// response does not name, and with the last one it may stop for good.
     package var liveBrokers: [BrokerImage] {
         var live = image.brokers.values.filter { !$0.isFenced }
         if let localBroker, !live.contains(where: { $0.id == localBroker.id }) { live.append(localBroker) }

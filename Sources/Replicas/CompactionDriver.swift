@@ -1,9 +1,9 @@
-// Runs compaction in the background: selects the dirtiest log, has the pool compact it in steps, and delays the steps so that
-// all compactions together stay within `log.cleaner.io.max.bytes.per.second`. Up to `log.cleaner.threads` logs are compacted at
-// the same time.
+// Runs compaction in the background: selects the dirtiest log, has the pool compact it in steps, and delays the steps
+// so that all compactions together stay within `log.cleaner.io.max.bytes.per.second`. Up to `log.cleaner.threads` logs
+// are compacted at the same time.
 //
-// Owner: the controller's loop. Between two steps the node may stop, or the topic may be deleted or get another policy. Then
-// the compaction is aborted, and the log keeps the segments that are already replaced.
+// Owner: the controller's loop. Between two steps the node may stop, or the topic may be deleted or get another policy.
+// Then the compaction is aborted, and the log keeps the segments that are already replaced.
 
 package import Basics
 import Configuration
@@ -31,7 +31,7 @@ package struct ByteRateLimiter {
 final class CompactionDriver {
     private let service: ReplicaService
     private let loop: any EventLoop
-    private var pace = ByteRateLimiter()
+    private var limiter = ByteRateLimiter()
     private var isSearching = false
 
     init(service: ReplicaService, loop: any EventLoop) {
@@ -41,7 +41,7 @@ final class CompactionDriver {
 
     private var replicas: LocalReplicas { service.local }
     private var isStopping: Bool { service.node.isStopping }
-    private var threads: Int { service.setting("log.cleaner.threads").flatMap(wholeNumber) ?? 1 }
+    private var threads: Int { service.setting("log.cleaner.threads").flatMap(parseInteger) ?? 1 }
 
     /// Begins to search for logs to compact.
     func begin() {
@@ -51,7 +51,7 @@ final class CompactionDriver {
 
     /// Searches again after `log.cleaner.backoff.ms`.
     private func scheduleSearch() {
-        let backoff = service.setting("log.cleaner.backoff.ms").flatMap(wholeNumber) ?? 15_000
+        let backoff = service.setting("log.cleaner.backoff.ms").flatMap(parseInteger) ?? 15_000
         _ = loop.schedule(at: loop.now + .milliseconds(max(backoff, 1))) {
             self.searchLog()
             if !self.isStopping { self.scheduleSearch() }
@@ -64,8 +64,8 @@ final class CompactionDriver {
         guard !isStopping, !isSearching, replicas.compactions.count < threads else { return }
         isSearching = true
         let table = CompactionRun.Table(
-            bytes: (service.setting("log.cleaner.dedupe.buffer.size").flatMap(wholeNumber) ?? 1 << 27) / threads,
-            loadFactor: service.setting("log.cleaner.io.buffer.load.factor").flatMap(realNumber) ?? 0.9,
+            bytes: (service.setting("log.cleaner.dedupe.buffer.size").flatMap(parseInteger) ?? 1 << 27) / threads,
+            loadFactor: service.setting("log.cleaner.io.buffer.load.factor").flatMap(parseDouble) ?? 0.9,
             seed: (service.node.environment.random.next(), service.node.environment.random.next()))
         let here = Confined(self, to: loop)
         service.node.environment.pool.run { [replicas, loop] in
@@ -88,18 +88,18 @@ final class CompactionDriver {
         service.node.environment.pool.run { [replicas, loop] in
             guard isWanted else { return replicas.abortCompaction(run) }
             let step = replicas.continueCompaction(run)
-            loop.post { here.value.handleStep(run, step) }
+            loop.post { here.value.handleStep(run, progress: step) }
         }
     }
 
-    private func handleStep(_ run: CompactionRun, _ progress: CompactionStepResult) {
+    private func handleStep(_ run: CompactionRun, progress: CompactionStepResult) {
         guard case .moved(let bytes) = progress else {
             // After a failure the next regular search tries again.
             if case .done = progress { searchLog() }
             return
         }
-        let rate = service.setting("log.cleaner.io.max.bytes.per.second").flatMap(realNumber) ?? .infinity
-        let delay = pace.spend(bytes, perSecond: rate, now: loop.now)
+        let rate = service.setting("log.cleaner.io.max.bytes.per.second").flatMap(parseDouble) ?? .infinity
+        let delay = limiter.spend(bytes, perSecond: rate, now: loop.now)
         guard delay > .zero else { return advance(run) }
         _ = loop.schedule(at: loop.now + delay) { self.advance(run) }
     }
@@ -133,10 +133,10 @@ extension LocalReplicas {
         let (partition, range) = candidates[index]
         var run: CompactionRun?
         guarded(partition.log) { () throws(StorageError) in
-            // Compaction leaves gaps between offsets, which recovery accepts only below the recovery point. So the checkpoint
-            // is written first.
+            // Compaction leaves gaps between offsets, which recovery accepts only below the recovery point. So the
+            // checkpoint is written first.
             try self.writeCheckpoints()
-            run = try CompactionRun(partition.log, range, table, now: now)
+            run = try CompactionRun(partition.log, range: range, table: table, now: now)
         }
         if let run { state.withLock { $0.compactions.append(run) } }
         return run
@@ -166,8 +166,8 @@ extension LocalReplicas {
             try self.writeCleaned()
             let totals = run.totals
             self.logger.info(
-                "log", "compacted",
-                [
+                "log", message: "compacted",
+                fields: [
                     ("partition", "\(run.log.partition)"), ("below", "\(cleaned)"),
                     ("before", "\(totals.bytesBefore)"), ("after", "\(totals.bytesAfter)"),
                 ])
@@ -177,9 +177,9 @@ extension LocalReplicas {
         return progress
     }
 
-    /// Runs `body`. After damage the log is not compacted again until the node restarts. After an error of the file system,
-    /// such as a full disk, it is tried again later.
-    private func guarded(_ log: PartitionLog, _ body: () throws(StorageError) -> Void) {
+    /// Runs `body`. After damage the log is not compacted again until the node restarts. After an error of the file
+    /// system, such as a full disk, it is tried again later.
+    private func guarded(_ log: PartitionLog, body: () throws(StorageError) -> Void) {
         do {
             try body()
         } catch .closed {
@@ -187,8 +187,8 @@ extension LocalReplicas {
         } catch {
             if case .file = error {} else { log.recordUncleanable() }
             logger.error(
-                "log", "cannot compact a log; it keeps all its records",
-                [("partition", "\(log.partition)"), ("reason", "\(error)")])
+                "log", message: "cannot compact a log; it keeps all its records",
+                fields: [("partition", "\(log.partition)"), ("reason", "\(error)")])
         }
     }
 }

@@ -1,6 +1,7 @@
-// Handles replicas of this node that were elected leader although their logs lack records (`LocalReplicas+Missing`). It sends
-// ListOffsets with replica id -2 to the other replicas, also to followers, to learn their log end offsets. A replica that has
-// the records joins the in-sync set and then becomes leader. If none has them, this node leads without them.
+// Handles replicas of this node that were elected leader although their logs lack records (`LocalReplicas+Missing`). It
+// sends ListOffsets with replica id -2 to the other replicas, also to followers, to learn their log end offsets. A
+// replica that has the records joins the in-sync set and then becomes leader. If none has them, this node leads without
+// them.
 
 import Basics
 import ClusterImage
@@ -45,38 +46,42 @@ final class IncompleteLeaders {
             if since[entry.partition.id] == nil {
                 since[entry.partition.id] = loop.now
                 service.node.logger.warning(
-                    "log", "this replica is to lead but lacks records: checking whether other replicas have them",
-                    [("partition", "\(entry.partition.id)")])
+                    "log",
+                    message: "this replica is to lead but lacks records: checking whether other replicas have them",
+                    fields: [("partition", "\(entry.partition.id)")])
             }
-            for id in others(of: entry.partition, image) where image.brokers[id]?.isFenced == false {
+            for id in others(of: entry.partition, image: image) where image.brokers[id]?.isFenced == false {
                 requests[id, default: []].append(entry)
             }
         }
         var reached: [NodeId: [TopicPartition: LogReach]] = [:]
         var remaining = requests.count
-        guard remaining > 0 else { return finishCheck(waiting, reached) }
+        guard remaining > 0 else { return finishCheck(waiting, reached: reached) }
         for (id, entries) in requests.sorted(by: { $0.key < $1.key }) {
-            requestEndOffsets(id, entries) { found in
+            requestEndOffsets(id, entries: entries) { found in
                 reached[id] = found
                 remaining -= 1
-                if remaining == 0 { self.finishCheck(waiting, reached) }
+                if remaining == 0 { self.finishCheck(waiting, reached: reached) }
             }
         }
     }
 
-    private func others(of partition: Partition, _ image: ClusterImage) -> [NodeId] {
+    private func others(of partition: Partition, image: ClusterImage) -> [NodeId] {
         let state = image.topics[partition.topicId]?.partitions[partition.id.partition]
         return (state?.replicas ?? []).filter { $0 != service.node.nodeId }
     }
 
-    private func requestEndOffsets(_ id: NodeId, _ entries: [Waiting], _ completion: @escaping ([TopicPartition: LogReach]) -> Void)
-    {
-        peers.find(.end, of: entries.map(\.partition.id), at: id, ofAnyReplica: true, timeout: IncompleteLeaders.requestTimeout) {
+    private func requestEndOffsets(
+        _ id: NodeId, entries: [Waiting], completion: @escaping ([TopicPartition: LogReach]) -> Void
+    ) {
+        peers.find(
+            .end, of: entries.map(\.partition.id), at: id, ofAnyReplica: true, timeout: IncompleteLeaders.requestTimeout
+        ) {
             completion($0.compactMapValues { found in found.offset.map { LogReach(epoch: found.epoch, end: $0) } })
         }
     }
 
-    private func finishCheck(_ waiting: [Waiting], _ reached: [NodeId: [TopicPartition: LogReach]]) {
+    private func finishCheck(_ waiting: [Waiting], reached: [NodeId: [TopicPartition: LogReach]]) {
         precondition(isChecking, "one check of the other replicas runs at a time")
         isChecking = false
         let image = service.image
@@ -87,19 +92,22 @@ final class IncompleteLeaders {
             else { continue }
             let decision = IncompleteLeader.decide(
                 own: partition.reach,
-                missing: missing.start..<missing.end, others: others(of: partition, image).map { ($0, reached[$0]?[id]) },
+                missing: missing.start..<missing.end,
+                others: others(of: partition, image: image).map { ($0, reached[$0]?[id]) },
                 isLate: loop.now - began >= IncompleteLeaders.waitTimeout)
             switch decision {
             case .wait: break
             case .lead: service.local.leadWithout(partition)
-            case .transferLeadership(let other): transferLeadership(partition, state, to: other, image)
+            case .transferLeadership(let other): transferLeadership(partition, state: state, to: other, image: image)
             }
         }
         if service.local.hasTopicsToRetry { service.reapplyImage() }
     }
 
     /// Makes `other` the leader: adds it to the in-sync set, then reports this replica's log as lost.
-    private func transferLeadership(_ partition: Partition, _ state: PartitionImage, to other: NodeId, _ image: ClusterImage) {
+    private func transferLeadership(
+        _ partition: Partition, state: PartitionImage, to other: NodeId, image: ClusterImage
+    ) {
         let members = [service.node.nodeId, other]
         let request = AlterPartitionRequest {
             $0.brokerId = service.node.nodeId.rawValue
@@ -125,13 +133,15 @@ final class IncompleteLeaders {
             ]
         }
         controllerClient.send(request, deadline: loop.now + IncompleteLeaders.requestTimeout) { result in
-            guard let data = (try? result.get())?.topics.first?.partitions.first, !data.errorCode.isError else { return }
+            guard let data = (try? result.get())?.topics.first?.partitions.first, !data.errorCode.isError else {
+                return
+            }
             self.service.node.logger.warning(
-                "log", "another replica has the missing records and becomes leader",
-                [("partition", "\(partition.id)"), ("leader", "\(other)")])
+                "log", message: "another replica has the missing records and becomes leader",
+                fields: [("partition", "\(partition.id)"), ("leader", "\(other)")])
             let lost = LocalReplicas.ReplicaDirectory(
                 topicId: partition.topicId, partition: partition.id.partition, directory: BrokerImage.lostDirectory)
-            self.service.sendFolderAssignments([lost]) { _ in }
+            self.service.sendDirectoryAssignments([lost]) { _ in }
         }
     }
 }

@@ -1,4 +1,5 @@
-// Writes the checkpoints of the log directories: recovery points, high watermarks, log start offsets and compacted offsets.
+// Writes the checkpoints of the log directories: recovery points, high watermarks, log start offsets and compacted
+// offsets.
 
 import Basics
 import Environment
@@ -11,21 +12,22 @@ extension LocalReplicas {
     package func writeCheckpoints() throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
         let believedTime = maintenance.timeIfDoubted()
-        try eachOnline { folder throws(StorageError) in
-            try folder.write(believing: believedTime) { self.checkpoints(of: folder) }
+        try eachOnline { directory throws(StorageError) in
+            try directory.write(believing: believedTime) { self.checkpoints(of: directory) }
         }
     }
 
     /// Writes the checkpoints of the directory that has the metadata log.
     package func writeMetadataCheckpoints() throws(StorageError) {
-        for folder in folders where holdsMetadata(folder) { try writeCheckpoints(of: folder) }
+        for directory in directories where holdsMetadata(directory) { try writeCheckpoints(of: directory) }
     }
 
-    /// Writes the checkpoints within a second, once for many calls. Called after sealed segments are synced: damage below a
-    /// recorded recovery point is not taken for the torn end of a log.
+    /// Writes the checkpoints within a second, once for many calls. Called after sealed segments are synced: damage
+    /// below a recorded recovery point is not taken for the torn end of a log.
     func checkpointSoon() {
         guard !isCheckpointDue.exchange(true, ordering: .relaxed) else { return }
-        let (loop, pool) = (environment.loops[0], environment.pool)
+        let loop = environment.loops[0]
+        let pool = environment.pool
         loop.post { [weak self] in
             _ = loop.schedule(at: loop.now + .seconds(1)) { [weak self] in
                 pool.run { [weak self] in self?.writeDueCheckpoints() }
@@ -40,7 +42,9 @@ extension LocalReplicas {
                 do throws(StorageError) {
                     try log.syncSealed()
                 } catch {
-                    logger.error("log", "cannot sync sealed segments", [("partition", "\(log.partition)"), ("reason", "\(error)")])
+                    logger.error(
+                        "log", message: "cannot sync sealed segments",
+                        fields: [("partition", "\(log.partition)"), ("reason", "\(error)")])
                 }
             }
             self?.checkpointSoon()
@@ -59,32 +63,34 @@ extension LocalReplicas {
             try writeCheckpoints()
             return true
         } catch {
-            logger.error("log", "cannot write the checkpoints of the log directories; trying again later", [("reason", "\(error)")])
+            logger.error(
+                "log", message: "cannot write the checkpoints of the log directories; trying again later",
+                fields: [("reason", "\(error)")])
             return false
         }
     }
 
     /// Writes the checkpoints of one log directory.
-    func writeCheckpoints(of folder: LogFolder) throws(StorageError) {
+    func writeCheckpoints(of directory: LogDirectory) throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
-        try folder.write(believing: maintenance.timeIfDoubted()) { checkpoints(of: folder) }
+        try directory.write(believing: maintenance.timeIfDoubted()) { checkpoints(of: directory) }
     }
 
     /// Writes the offsets below which the logs of each directory are compacted.
     func writeCleaned() throws(StorageError) {
-        try eachOnline { folder throws(StorageError) in try self.writeCleaned(of: folder) }
+        try eachOnline { directory throws(StorageError) in try self.writeCleaned(of: directory) }
     }
 
-    func writeCleaned(of folder: LogFolder) throws(StorageError) {
-        try folder.writeCleaned {
+    func writeCleaned(of directory: LogDirectory) throws(StorageError) {
+        try directory.writeCleaned {
             let (replicas, failed) = state.withLock { ($0.replicas, $0.failed) }
             var offsets: [TopicPartition: Offset] = [:]
             var topicIds: [String: Uuid] = [:]
-            for (id, entry) in replicas where entry.folder === folder {
+            for (id, entry) in replicas where entry.folder === directory {
                 offsets[id] = entry.partition.log.compaction.cleaned
                 topicIds[id.topic] = entry.partition.topicId
             }
-            for (id, entry) in failed where entry.folder === folder {
+            for (id, entry) in failed where entry.logDirectory === directory {
                 offsets[id] = entry.checkpoints.cleanedOffsets[id]
                 topicIds[id.topic] = entry.topicId
             }
@@ -94,28 +100,29 @@ extension LocalReplicas {
 
     /// Writes the checkpoints after the log of `id` was truncated or filled, before anything else is appended to it.
     func writeCheckpoints(ofLog id: TopicPartition) throws(StorageError) {
-        guard let folder = state.withLock({ $0.replicas[id]?.folder }) else { return }
-        try writeCheckpoints(of: folder)
+        guard let directory = state.withLock({ $0.replicas[id]?.folder }) else { return }
+        try writeCheckpoints(of: directory)
         try writeCleaned()
     }
 
     /// Returns the directory id of `replica`; zero if it is not known.
     func directoryId(of replica: Partition?) -> Uuid {
-        guard let replica, let index = folders.firstIndex(where: { $0.health === replica.folder }) else {
+        guard let replica, let index = directories.firstIndex(where: { $0.health === replica.directory }) else {
             return .zero
         }
         return directoryIds[index]
     }
 
-    private func checkpoints(of folder: LogFolder) -> LogFolder.Checkpoints {
+    private func checkpoints(of directory: LogDirectory) -> LogDirectory.Checkpoints {
         let (replicas, failed, futures) = state.withLock { ($0.replicas, $0.failed, $0.futures) }
-        var checkpoints = LogFolder.Checkpoints()
-        if metadata.directory == folder.directory(of: metadata.partition) {
+        var checkpoints = LogDirectory.Checkpoints()
+        if metadata.directory == directory.directory(of: metadata.partition) {
             checkpoints.recoveryPoints[metadata.partition] = metadata.recoveryPoint
         }
-        for (id, entry) in replicas where entry.folder === folder {
+        for (id, entry) in replicas where entry.folder === directory {
             let log = entry.partition.log
-            // The log start offset is read first: read after the high watermark it could be above, which counts as damage.
+            // The log start offset is read first: read after the high watermark it could be above, which counts as
+            // damage.
             let view = log.view
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
@@ -125,14 +132,14 @@ extension LocalReplicas {
             }
         }
         // Future replicas are in another directory than their replicas.
-        for (id, future) in futures where future.folder === folder {
+        for (id, future) in futures where future.logDirectory === directory {
             let view = future.log.view
             checkpoints.topicIds[id.topic] = future.replica.topicId
             checkpoints.recoveryPoints[id] = future.log.recoveryPoint
             checkpoints.highWatermarks[id] = min(future.replica.highWatermark, view.end)
             checkpoints.startOffsets[id] = view.startOffset
         }
-        for (id, entry) in failed where entry.folder === folder {
+        for (id, entry) in failed where entry.logDirectory === directory {
             checkpoints.topicIds[id.topic] = entry.topicId
             checkpoints.recoveryPoints[id] = entry.checkpoints.formerEnds[id]
             checkpoints.highWatermarks[id] = entry.checkpoints.highWatermarks[id]

@@ -1,5 +1,5 @@
-// Compares the log directory of each replica with the metadata: takes replicas in offline directories out of service, reports
-// directories that the controller does not know, and selects directories for new replicas.
+// Compares the log directory of each replica with the metadata: takes replicas in offline directories out of service,
+// reports directories that the controller does not know, and selects directories for new replicas.
 
 package import Basics
 import ClusterImage
@@ -19,21 +19,22 @@ extension LocalReplicas {
         var directory: Uuid
     }
 
-    /// Whether `folder` has the metadata log, without which the node cannot run.
-    package func holdsMetadata(_ folder: LogFolder) -> Bool {
-        metadata.directory == folder.directory(of: metadata.partition)
+    /// Whether `directory` has the metadata log, without which the node cannot run.
+    package func holdsMetadata(_ directory: LogDirectory) -> Bool {
+        metadata.directory == directory.directory(of: metadata.partition)
     }
 
     /// Takes the replicas in offline directories out of service, and returns their topics.
     func detachOfflineReplicas() -> Set<Uuid> {
-        guard folders.contains(where: \.health.isOffline) else { return [] }
+        guard directories.contains(where: \.health.isOffline) else { return [] }
         let offline = state.withLock { state in
             let offline = state.replicas.filter { $0.value.folder.health.isOffline }.sorted { $0.key < $1.key }
             for (id, entry) in offline {
                 state.replicas[id] = nil
                 state.failed[id] = Failed(
-                    reason: .file(FileError(.offline, "open", path: entry.folder.path)),
-                    topicId: entry.partition.topicId, folder: entry.folder, checkpoints: LogFolder.Checkpoints())
+                    reason: .file(FileError(.offline, operation: "open", path: entry.folder.path)),
+                    topicId: entry.partition.topicId, logDirectory: entry.folder,
+                    checkpoints: LogDirectory.Checkpoints())
             }
             return offline.map(\.value.partition)
         }
@@ -43,30 +44,33 @@ extension LocalReplicas {
     }
 
     private func isLost(_ future: FutureReplica) -> Bool {
-        future.folder.health.isOffline || future.replica.folder.isOffline
+        future.logDirectory.health.isOffline || future.replica.directory.isOffline
     }
 
     /// Returns the ids of the directories with the paths `names`; `*` stands for all.
     package func directoryIds(named names: [String]) -> [Uuid] {
-        zip(folders, directoryIds).filter { folder, _ in names == ["*"] || names.contains(folder.path) }.map(\.1)
+        zip(directories, directoryIds).filter { directory, _ in names == ["*"] || names.contains(directory.path) }.map(
+            \.1)
     }
 
-    /// Whether `folder` gets no new replicas (KIP-1066).
-    package func isCordoned(_ folder: LogFolder) -> Bool {
-        guard let index = folders.firstIndex(where: { $0 === folder }) else { return false }
+    /// Whether `directory` gets no new replicas (KIP-1066).
+    package func isCordoned(_ directory: LogDirectory) -> Bool {
+        guard let index = directories.firstIndex(where: { $0 === directory }) else { return false }
         return state.withLock { $0.cordoned.contains(directoryIds[index]) }
     }
 
     /// Whether opening a replica must be tried again.
     var hasTopicsToRetry: Bool { state.withLock { !$0.topicsToRetry.isEmpty } }
 
-    func recordDirectory(of id: TopicPartition, topicId: Uuid, _ partition: PartitionImage) {
+    func recordDirectory(of id: TopicPartition, topicId: Uuid, partition: PartitionImage) {
         state.withLock { state in
-            guard let folder = state.replicas[id]?.folder, let index = folders.firstIndex(where: { $0 === folder }),
+            guard let directory = state.replicas[id]?.folder,
+                let index = directories.firstIndex(where: { $0 === directory }),
                 case let named = partition.directory(of: localId), named != directoryIds[index]
             else { return }
             // During a folder move the controller knows the new directory before the replica is there.
-            if let future = state.futures[id]?.folder, let target = folders.firstIndex(where: { $0 === future }),
+            if let future = state.futures[id]?.logDirectory,
+                let target = directories.firstIndex(where: { $0 === future }),
                 named == directoryIds[target]
             {
                 return
@@ -79,9 +83,10 @@ extension LocalReplicas {
     /// Records that the controller must learn the directory of `id`.
     func recordUnassigned(_ id: TopicPartition) {
         state.withLock { state in
-            let (known, failed) = (state.replicas[id], state.failed[id])
+            let known = state.replicas[id]
+            let failed = state.failed[id]
             guard let topicId = known?.partition.topicId ?? failed?.topicId,
-                let index = folders.firstIndex(where: { $0 === known?.folder ?? failed?.folder })
+                let index = directories.firstIndex(where: { $0 === known?.folder ?? failed?.logDirectory })
             else { return }
             let directory = known == nil ? BrokerImage.lostDirectory : directoryIds[index]
             state.unassigned.append(ReplicaDirectory(topicId: topicId, partition: id.partition, directory: directory))
@@ -99,14 +104,15 @@ extension LocalReplicas {
     func finishReporting(of replicas: [ReplicaDirectory]) { state.withLock { $0.reported.subtract(replicas) } }
 
     /// Records again the directories that the controller has not accepted, if they are still right.
-    func recordUnassigned(_ replicas: [ReplicaDirectory], _ image: ClusterImage) {
+    func recordUnassigned(_ replicas: [ReplicaDirectory], image: ClusterImage) {
         state.withLock { state in
             for replica in replicas {
                 guard let topic = image.topics[replica.topicId] else { continue }
                 let id = TopicPartition(topic.name, replica.partition)
                 let isLost = replica.directory == BrokerImage.lostDirectory
-                let folder = directoryIds.firstIndex(of: replica.directory).map { folders[$0] }
-                let isStillRight = isLost ? state.failed[id] != nil : folder != nil && state.replicas[id]?.folder === folder
+                let directory = directoryIds.firstIndex(of: replica.directory).map { directories[$0] }
+                let isStillRight =
+                    isLost ? state.failed[id] != nil : directory != nil && state.replicas[id]?.folder === directory
                 if isStillRight { state.unassigned.append(replica) }
             }
         }
@@ -114,30 +120,30 @@ extension LocalReplicas {
 
     // MARK: New replicas
 
-    /// Returns the replicas of `topic` that are new on this node, with the index of the log directory for each. Where the
-    /// metadata name no directory, it selects one for each and keeps it as preferred until the replica is opened.
+    /// Returns the replicas of `topic` that are new on this node, with the index of the log directory for each. Where
+    /// the metadata name no directory, it selects one for each and keeps it as preferred until the replica is opened.
     func newReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, folder: Int)] {
         let candidates = topic.sortedPartitions.filter {
             $0.image.replicas.contains(localId) && before?.replicas[$0.index] == nil
         }
         guard !candidates.isEmpty else { return [] }
         // A replica without a log may have one in an offline directory.
-        let hasAll = unopened.isEmpty && folders.allSatisfy { !$0.health.isOffline }
+        let hasAll = unopened.isEmpty && directories.allSatisfy { !$0.health.isOffline }
         return state.withLock { state in
-            var choice: FolderChoice?
+            var choice: DirectoryChoice?
             return candidates.compactMap { index, partition in
                 let id = TopicPartition(topic.name, index)
                 guard state.replicas[id] == nil, state.failed[id] == nil else { return nil }
-                if let folder = assignedFolder(partition) { return (id, folder) }
+                if let directory = assignedDirectory(partition) { return (id, directory) }
                 if let preferred = state.preferred[id] {
-                    return folders.firstIndex { $0 === preferred }.map { (id, $0) }
+                    return directories.firstIndex { $0 === preferred }.map { (id, $0) }
                 }
                 guard hasAll else { return nil }
-                var next = choice ?? FolderChoice(folders, directoryIds, state)
-                let folder = next.next()
+                var next = choice ?? DirectoryChoice(directories, directoryIds: directoryIds, state: state)
+                let directory = next.next()
                 choice = next
-                state.preferred[id] = folders[folder]
-                return (id, folder)
+                state.preferred[id] = directories[directory]
+                return (id, directory)
             }
         }
     }
@@ -145,16 +151,16 @@ extension LocalReplicas {
 
 /// Spreads new replicas over the log directories: the next one gets the directory with the fewest replicas. Cordoned
 /// directories get none while others are online.
-struct FolderChoice {
+struct DirectoryChoice {
     /// Indexes of the directories that get replicas, with the number of replicas in each.
     private var counts: [(folder: Int, count: Int)]
 
-    init(_ folders: [LogFolder], _ directoryIds: [Uuid], _ state: LocalReplicas.State) {
-        let online = folders.indices.filter { !folders[$0].health.isOffline }
+    init(_ directories: [LogDirectory], directoryIds: [Uuid], state: LocalReplicas.State) {
+        let online = directories.indices.filter { !directories[$0].health.isOffline }
         let open = online.filter { !state.cordoned.contains(directoryIds[$0]) }
         var found: [ObjectIdentifier: Int] = [:]
         for entry in state.replicas.values { found[ObjectIdentifier(entry.folder), default: 0] += 1 }
-        counts = (open.isEmpty ? online : open).map { ($0, found[ObjectIdentifier(folders[$0])] ?? 0) }
+        counts = (open.isEmpty ? online : open).map { ($0, found[ObjectIdentifier(directories[$0])] ?? 0) }
     }
 
     /// Returns the index of the directory for the next replica. At least one directory must be online.

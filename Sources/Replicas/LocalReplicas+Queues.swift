@@ -1,5 +1,5 @@
-// Deletes what queues have done, each second. The leader raises the log start offset to what no group needs, followers learn it with their
-// fetches, and each replica removes the segments below it.
+// Deletes what queues have done, each second. The leader raises the log start offset to what no group needs, followers
+// learn it with their fetches, and each replica removes the segments below it.
 
 import Basics
 import Configuration
@@ -9,32 +9,35 @@ import Replication
 import Synchronization
 
 extension LocalReplicas {
-    /// An active segment with deleted records and more bytes than this is rolled after `staleTime`: else each quiet queue would keep a whole
-    /// segment of done records. A disk that lacks space does not wait.
-    private static let staleBytesMax = 64 << 10
+    /// An active segment with deleted records and more bytes than this is rolled after `staleTime`: else each quiet
+    /// queue would keep a whole segment of done records. A disk that lacks space does not wait.
+    private static let maxStaleBytes = 64 << 10
     private static let staleTime = Duration.seconds(60)
-    private static let rollsMax = 100
+    private static let maxRolls = 100
 
-    /// On the pool; `loop` writes the appends that wait while a segment rolls. Does nothing while logs are checked already.
-    func deleteDoneRecords(in view: ClusterView, appendingOn loop: any EventLoop) {
+    /// On the pool; `loop` writes the appends that wait while a segment rolls. Does nothing while logs are checked
+    /// already.
+    func deleteCompletedRecords(in view: ClusterView, appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
             let queues = view.byId.values.compactMap { $0.configuration.queue.isQueue ? $0.replicas[0] : nil }
             let stale = findStale(queues)
-            let due = queues.filter { stale.contains($0.topicId) || $0.hasDoneRecords || $0.log.hasSegmentsBelowStart }
+            let due = queues.filter {
+                stale.contains($0.topicId) || $0.hasCompletedRecords || $0.log.hasSegmentsBelowStart
+            }
             let shortened = due.sorted { $0.id < $1.id }.filter { queue in
-                logFailure("cannot delete the done records of a queue", queue.id) { () throws(StorageError) in
-                    try shorten(queue, rolls: stale.contains(queue.topicId), loop)
+                logFailure("cannot delete the done records of a queue", id: queue.id) { () throws(StorageError) in
+                    try shorten(queue, rolls: stale.contains(queue.topicId), loop: loop)
                 } == true
             }
-            for folder in folders {
-                let here = shortened.filter { $0.folder === folder.health }
-                if !here.isEmpty { removeSegments(of: here, in: folder, areDone: true) }
+            for directory in directories {
+                let here = shortened.filter { $0.directory === directory.health }
+                if !here.isEmpty { removeSegments(of: here, in: directory, areDone: true) }
             }
         }
     }
 
     /// Returns whether segments can go.
-    private func shorten(_ queue: Partition, rolls: Bool, _ loop: any EventLoop) throws(StorageError) -> Bool {
+    private func shorten(_ queue: Partition, rolls: Bool, loop: any EventLoop) throws(StorageError) -> Bool {
         if rolls { _ = try queue.rollIfIdle(appendingOn: loop) }
         let end = queue.log.endOffset
         // The log is synced first, so that its durable end cannot lie below the new start.
@@ -51,20 +54,24 @@ extension LocalReplicas {
             var urgent: Set<Uuid> = []
             for queue in queues {
                 let view = queue.log.view
-                guard view.activeSize > LocalReplicas.staleBytesMax, view.startOffset > view.active.base else { continue }
+                guard view.activeSize > LocalReplicas.maxStaleBytes, view.startOffset > view.active.base else {
+                    continue
+                }
                 let before = known[queue.topicId].flatMap { $0.base == view.active.base ? $0 : nil }
                 found[queue.topicId] = before ?? (view.active.base, now)
-                if queue.folder.lacksSpace { urgent.insert(queue.topicId) }
+                if queue.directory.lacksSpace { urgent.insert(queue.topicId) }
             }
             known = found
             let due = found.filter { urgent.contains($0.key) || now - $0.value.since >= LocalReplicas.staleTime }
-            return Set(due.sorted { ($0.value.since, $0.key) < ($1.value.since, $1.key) }.prefix(LocalReplicas.rollsMax).map(\.key))
+            return Set(
+                due.sorted { ($0.value.since, $0.key) < ($1.value.since, $1.key) }.prefix(LocalReplicas.maxRolls).map(
+                    \.key))
         }
     }
 }
 
 extension Partition {
-    fileprivate var hasDoneRecords: Bool { deletableEnd.map { $0 > log.startOffset } ?? false }
+    fileprivate var hasCompletedRecords: Bool { deletableEnd.map { $0 > log.startOffset } ?? false }
 }
 
 extension PartitionLog {
@@ -80,6 +87,7 @@ extension BacklogRules {
         let groups = queue.groups(ofTopic: name)
         guard !groups.isEmpty else { return nil }
         self.init(
-            groups: groups, recordsMax: queue.rejects ? queue.recordsMax : nil, bytesMax: queue.rejects ? queue.bytesMax : nil)
+            groups: groups, maxRecords: queue.rejectsOnOverflow ? queue.maxRecords : nil,
+            maxBytes: queue.rejectsOnOverflow ? queue.maxBytes : nil)
     }
 }

@@ -1,5 +1,5 @@
-// Replaces a damaged log if another replica leads the partition: the log is renamed and kept, and a new one is filled from the
-// leader. Without such a leader the log stays closed until somebody repairs it (`martlet log repair`).
+// Replaces a damaged log if another replica leads the partition: the log is renamed and kept, and a new one is filled
+// from the leader. Without such a leader the log stays closed until somebody repairs it (`martlet log repair`).
 
 package import Basics
 import ClusterImage
@@ -8,40 +8,48 @@ import Log
 import Synchronization
 
 extension LocalReplicas {
-    /// Renames the damaged log of `id` so that a new one can replace it; returns false if it must stay. Does so once per
-    /// partition and process, so that a disk that damages all its data is not filled with copies.
-    func replaceDamaged(_ id: TopicPartition, _ failed: Failed, _ partition: PartitionImage) throws(StorageError) -> Bool {
+    /// Renames the damaged log of `id` so that a new one can replace it; returns false if it must stay. Does so once
+    /// per partition and process, so that a disk that damages all its data is not filled with copies.
+    func replaceDamaged(_ id: TopicPartition, failed: Failed, partition: PartitionImage) throws(StorageError) -> Bool {
         switch failed.reason {
         case .corrupt, .malformed: break
         case .file, .closed, .inBucket: return false
         }
-        // An empty log must not replace the damaged one while an election may rely on this replica. The controller removes it
-        // from both sets when it learns that the log is lost.
-        guard partition.leader != .none, partition.leader != localId, !failed.folder.health.isOffline, !failed.isMisplaced,
+        // An empty log must not replace the damaged one while an election may rely on this replica. The controller
+        // removes it from both sets when it learns that the log is lost.
+        guard partition.leader != .none, partition.leader != localId, !failed.logDirectory.health.isOffline,
+            !failed.isMisplaced,
             !partition.inSync.contains(localId), !partition.eligibleLeaders.contains(localId),
             state.withLock({ $0.isRegistered && $0.replaced.insert(id).inserted })
         else { return false }
         // Work that the old log has begun must not touch the files of the new one.
         failed.log?.retire()
         var random = RandomSourceGenerator(environment.random)
-        let kept = try failed.folder.renameStray(failed.folder.directory(of: id), of: id, id: Uuid.random(using: &random))
+        let kept = try failed.logDirectory.renameStray(
+            failed.logDirectory.directory(of: id), of: id, id: Uuid.random(using: &random))
         let checkpoints = failed.checkpoints
-        let end = [checkpoints.shapes?[id]?.end, checkpoints.highWatermarks[id], checkpoints.formerEnd(of: id)].compactMap(\.self)
+        let end = [checkpoints.shapes?[id]?.end, checkpoints.highWatermarks[id], checkpoints.formerEnd(of: id)]
+            .compactMap(\.self)
             .reduce(Offset(1), max)
         state.withLock { state in
             state.failed[id] = nil
-            state.preferred[id] = failed.folder
-            state.incomplete[id] = MissingRecords([.zero..<end]).map { Incomplete(topicId: failed.topicId, missing: $0) }
+            state.preferred[id] = failed.logDirectory
+            state.incomplete[id] = MissingRecords([.zero..<end]).map {
+                Incomplete(topicId: failed.topicId, missing: $0)
+            }
         }
         logger.warning(
-            "log", "a damaged log is filled anew from its leader; check the kept copy and delete it yourself",
-            [("partition", "\(id)"), ("leader", "\(partition.leader)"), ("kept", kept), ("reason", "\(failed.reason)")],
-            isEvery: true)
+            "log", message: "a damaged log is filled anew from its leader; check the kept copy and delete it yourself",
+            fields: [
+                ("partition", "\(id)"), ("leader", "\(partition.leader)"), ("kept", kept),
+                ("reason", "\(failed.reason)"),
+            ],
+            bypassRateLimit: true)
         return true
     }
 
-    /// Whether the log of `id` was damaged and replaced, and still lacks records. The offsets of such a replica say nothing
-    /// about the partition.
+    /// Whether the log of `id` was damaged and replaced, and still lacks records. The offsets of such a replica say
+    /// nothing about the partition.
     package func isRefilled(_ id: TopicPartition) -> Bool {
         state.withLock { $0.replaced.contains(id) && $0.incomplete[id] != nil }
     }

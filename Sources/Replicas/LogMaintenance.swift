@@ -1,6 +1,6 @@
 // Deletes old data in the background: checks all logs every `log.retention.check.interval.ms`, and deletes files and
-// directories some time after they were marked as deleted. While a log directory lacks space, its deleted files go within
-// seconds. The pool does all blocking work, one check at a time.
+// directories some time after they were marked as deleted. While a log directory lacks space, its deleted files go
+// within seconds. The pool does all blocking work, one check at a time.
 
 package import Basics
 import Configuration
@@ -13,7 +13,7 @@ import Synchronization
 /// A renamed file or directory, and the time of its deletion.
 private struct Removal {
     var path: String
-    var isFolder: Bool
+    var isDirectory: Bool
     var due: Instant
     /// The file system of the log. It rejects the deletion if the path belongs to another log by now.
     var files: any FileSystem
@@ -29,16 +29,16 @@ package final class LogMaintenance: Sendable {
 
     private let environment: Environment
     private let logger: Logger
-    private let folders: [FolderHealth]
+    private let directories: [DirectoryHealth]
     private let state: Mutex<State>
     /// Held during a retention check.
     let passLock = Mutex(())
 
     /// `lastAlive` is the last time at which the node is known to have run; nil at its first start.
-    init(environment: Environment, logger: Logger, folders: [FolderHealth], lastAlive: Timestamp?) {
+    init(environment: Environment, logger: Logger, directories: [DirectoryHealth], lastAlive: Timestamp?) {
         self.environment = environment
         self.logger = logger
-        self.folders = folders
+        self.directories = directories
         var first = State()
         if let lastAlive { first.clock = RetentionClock(lastAlive: lastAlive, monotonic: environment.clock.now) }
         state = Mutex(first)
@@ -48,14 +48,15 @@ package final class LogMaintenance: Sendable {
     package func time() -> Timestamp {
         let (time, isNewlyDoubted) = state.withLock { state in
             let time = state.clock.read(wall: environment.clock.wallClock, monotonic: environment.clock.now)
-            defer { state.wasDoubted = state.clock.isDoubted }
-            return (time, state.clock.isDoubted && !state.wasDoubted)
+            defer { state.wasDoubted = state.clock.isJumpSuspected }
+            return (time, state.clock.isJumpSuspected && !state.wasDoubted)
         }
         if isNewlyDoubted {
             logger.warning(
                 "log",
-                "the wall clock has jumped ahead: retention and delayed records ignore the jump for an hour; check the clock of this machine",
-                [("wall", "\(environment.clock.wallClock)"), ("expected", "\(time)")])
+                message:
+                    "the wall clock has jumped ahead: retention and delayed records ignore the jump for an hour; check the clock of this machine",
+                fields: [("wall", "\(environment.clock.wallClock)"), ("expected", "\(time)")])
         }
         return time
     }
@@ -63,7 +64,7 @@ package final class LogMaintenance: Sendable {
     /// Returns `time()` while the wall clock is doubted, else nil.
     func timeIfDoubted() -> Timestamp? {
         let time = time()
-        return state.withLock { $0.clock.isDoubted } ? time : nil
+        return state.withLock { $0.clock.isJumpSuspected } ? time : nil
     }
 
     // MARK: Removals
@@ -72,22 +73,22 @@ package final class LogMaintenance: Sendable {
     func remove(files: [String], through fileSystem: any FileSystem, after delay: Duration) {
         let due = environment.clock.now + delay
         state.withLock { state in
-            state.removals += files.map { Removal(path: $0, isFolder: false, due: due, files: fileSystem) }
+            state.removals += files.map { Removal(path: $0, isDirectory: false, due: due, files: fileSystem) }
         }
     }
 
     /// Deletes a renamed directory with its contents after `delay`.
-    func remove(folder: String, after delay: Duration) {
+    func remove(directory: String, after delay: Duration) {
         let due = environment.clock.now + delay
-        let removal = Removal(path: folder, isFolder: true, due: due, files: environment.fileSystem)
+        let removal = Removal(path: directory, isDirectory: true, due: due, files: environment.fileSystem)
         state.withLock { $0.removals.append(removal) }
     }
 
-    /// Returns a function that says whether a removal is due: its time has come, or its log directory lacks space. Readers of a
-    /// renamed file have it open.
+    /// Returns a function that says whether a removal is due: its time has come, or its log directory lacks space.
+    /// Readers of a renamed file have it open.
     private func expiryTest() -> (Removal) -> Bool {
         let now = environment.clock.now
-        let short = folders.filter(\.lacksSpace).map { $0.path + "/" }
+        let short = directories.filter(\.lacksSpace).map { $0.path + "/" }
         return { removal in removal.due <= now || short.contains { removal.path.hasPrefix($0) } }
     }
 
@@ -112,27 +113,31 @@ package final class LogMaintenance: Sendable {
                 // The directory was renamed or deleted meanwhile, or its log directory is offline.
             } catch {
                 logger.error(
-                    "log", "cannot delete a file that is marked as deleted", [("path", removal.path), ("reason", "\(error)")])
+                    "log", message: "cannot delete a file that is marked as deleted",
+                    fields: [("path", removal.path), ("reason", "\(error)")])
             }
         }
     }
 
     private func remove(_ removal: Removal) throws(FileError) {
-        if removal.isFolder {
-            for entry in try removal.files.entries(removal.path) { try removal.files.remove(removal.path + "/" + entry.name) }
+        if removal.isDirectory {
+            for entry in try removal.files.entries(removal.path) {
+                try removal.files.remove(removal.path + "/" + entry.name)
+            }
         }
         try removal.files.remove(removal.path)
     }
 }
 
 extension LocalReplicas {
-    /// Deletes the segments of all logs that retention allows. On the pool; `loop` writes the appends that wait while a segment
-    /// rolls.
+    /// Deletes the segments of all logs that retention allows. On the pool; `loop` writes the appends that wait while a
+    /// segment rolls.
     func applyRetention(appendingOn loop: any EventLoop) {
-        maintenance.passLock.withLock { _ in applyRetention(to: all(), loop) }
+        maintenance.passLock.withLock { _ in applyRetention(to: all(), loop: loop) }
     }
 
-    /// Deletes the segments below the log start offset in log directories that lack space, unless a retention check is running.
+    /// Deletes the segments below the log start offset in log directories that lack space, unless a retention check is
+    /// running.
     func freeDeletedSpace(appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
             let deleted = all().filter { entry in
@@ -140,63 +145,66 @@ extension LocalReplicas {
                 let view = entry.partition.log.view
                 return view.startOffset > view.segments[0].base
             }
-            if !deleted.isEmpty { applyRetention(to: deleted, loop) }
+            if !deleted.isEmpty { applyRetention(to: deleted, loop: loop) }
         }
     }
 
     private func applyRetention(
-        to entries: [(id: TopicPartition, partition: Partition, folder: LogFolder)], _ loop: any EventLoop
+        to entries: [(id: TopicPartition, partition: Partition, folder: LogDirectory)], loop: any EventLoop
     ) {
         let now = maintenance.time()
-        var shortened: [(partition: Partition, folder: LogFolder)] = []
+        var shortened: [(partition: Partition, folder: LogDirectory)] = []
         for entry in entries
         where logFailure(
-            "cannot check a log for old segments", entry.id,
-            { () throws(StorageError) in
-                try self.moveStart(of: entry.partition, now: now, loop)
+            "cannot check a log for old segments", id: entry.id,
+            body: { () throws(StorageError) in
+                try self.moveStart(of: entry.partition, now: now, loop: loop)
             }) == true
         {
             shortened.append((entry.partition, entry.folder))
         }
-        for folder in folders {
-            let here = shortened.filter { $0.folder === folder }.map(\.partition)
-            if !here.isEmpty { removeSegments(of: here, in: folder) }
+        for directory in directories {
+            let here = shortened.filter { $0.folder === directory }.map(\.partition)
+            if !here.isEmpty { removeSegments(of: here, in: directory) }
         }
     }
 
-    /// Syncs the sealed segments that a crash left unsynced. Until then they keep their files open, and each start checks them.
+    /// Syncs the sealed segments that a crash left unsynced. Until then they keep their files open, and each start
+    /// checks them.
     func syncSealedSegments() {
         let logs = all().map(\.partition.log).filter(\.hasUnsyncedSealed)
         if !logs.isEmpty { syncSealed(logs) }
     }
 
-    /// Deletes the segments below the log start offsets, after the checkpoints have these offsets. The files of records that `areDone` go at
-    /// once, and without a word.
-    func removeSegments(of shortened: [Partition], in folder: LogFolder, areDone: Bool = false) {
+    /// Deletes the segments below the log start offsets, after the checkpoints have these offsets. The files of records
+    /// that `areDone` go at once, and without a word.
+    func removeSegments(of shortened: [Partition], in directory: LogDirectory, areDone: Bool = false) {
         do {
-            try writeCheckpoints(of: folder)
+            try writeCheckpoints(of: directory)
         } catch {
             return logger.error(
-                "log", "cannot write the checkpoints of a log directory; keeping its old segments",
-                [("folder", folder.path), ("reason", "\(error)")])
+                "log", message: "cannot write the checkpoints of a log directory; keeping its old segments",
+                fields: [("folder", directory.path), ("reason", "\(error)")])
         }
         for partition in shortened {
-            _ = logFailure("cannot delete old segments", partition.id) { () throws(StorageError) in
+            _ = logFailure("cannot delete old segments", id: partition.id) { () throws(StorageError) in
                 let log = partition.log
                 let files = log.fileSystem
                 let paths = try log.removeBelowStart()
-                self.maintenance.remove(files: paths, through: files, after: areDone ? .zero : log.configuration.fileDeleteDelay)
+                self.maintenance.remove(
+                    files: paths, through: files, after: areDone ? .zero : log.configuration.fileDeleteDelay)
                 guard !areDone else { return }
                 let start = log.startOffset
                 self.logger.info(
-                    "log", "deleted old segments", [("partition", "\(partition.id)"), ("start", "\(start)")])
+                    "log", message: "deleted old segments",
+                    fields: [("partition", "\(partition.id)"), ("start", "\(start)")])
             }
         }
     }
 
     /// Raises the log start offset as retention asks; returns false if no segment can go.
     private func moveStart(
-        of partition: Partition, now: Timestamp, _ loop: any EventLoop
+        of partition: Partition, now: Timestamp, loop: any EventLoop
     ) throws(StorageError) -> Bool {
         let log = partition.log
         guard var expiry = try log.expiry(now: now, highWatermark: partition.highWatermark) else { return false }
@@ -210,14 +218,14 @@ extension LocalReplicas {
     }
 
     func logFailure<Result>(
-        _ what: String, _ id: TopicPartition, _ body: () throws(StorageError) -> Result
+        _ what: String, id: TopicPartition, body: () throws(StorageError) -> Result
     ) -> Result? {
         do {
             return try body()
         } catch .closed {
             return nil
         } catch {
-            logger.error("log", what, [("partition", "\(id)"), ("reason", "\(error)")])
+            logger.error("log", message: what, fields: [("partition", "\(id)"), ("reason", "\(error)")])
             return nil
         }
     }
@@ -233,12 +241,14 @@ extension ReplicaService {
         scheduleRetention(
             after: min(interval, .milliseconds(Int64(configuration.int("log.initial.task.delay.ms")))), every: interval)
         node.every(.seconds(1)) {
-            let (replicas, loop, pool) = (self.local, self.node.controllerLoop, self.node.environment.pool)
-            if replicas.folders.contains(where: \.health.lacksSpace) {
+            let replicas = self.local
+            let loop = self.node.controllerLoop
+            let pool = self.node.environment.pool
+            if replicas.directories.contains(where: \.health.lacksSpace) {
                 pool.run { replicas.freeDeletedSpace(appendingOn: loop) }
             }
             if replicas.hasQueues.load(ordering: .relaxed) {
-                pool.run { replicas.deleteDoneRecords(in: self.view, appendingOn: loop) }
+                pool.run { replicas.deleteCompletedRecords(in: self.view, appendingOn: loop) }
             }
             guard replicas.maintenance.hasExpiredRemovals else { return }
             pool.run { replicas.maintenance.removeExpired() }

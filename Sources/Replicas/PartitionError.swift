@@ -1,4 +1,5 @@
-// Why a node does not do what is asked of one partition, and the codes by which Kafka's protocol says so to clients and to other nodes.
+// Why a node does not do what is asked of one partition, and the codes by which Kafka's protocol says so to clients and
+// to other nodes.
 
 import Environment
 package import Log
@@ -58,8 +59,8 @@ package enum PartitionError: Error, Hashable, Sendable {
         case .futureLeaderEpoch: .unknownLeaderEpoch
         case .highWatermarkUnknown: .offsetNotAvailable
         case .offsetOutOfRange: .offsetOutOfRange
-        // Clients report CORRUPT_MESSAGE to their user and keep their position. They would retry KAFKA_STORAGE_ERROR without
-        // end and without a message, and take an empty response for the end of the log.
+        // Clients report CORRUPT_MESSAGE to their user and keep their position. They would retry KAFKA_STORAGE_ERROR
+        // without end and without a message, and take an empty response for the end of the log.
         case .damage: .corruptMessage
         case .storage: .kafkaStorageError
         case .movedToBucket: .offsetMovedToTieredStorage
@@ -68,7 +69,9 @@ package enum PartitionError: Error, Hashable, Sendable {
     }
 
     /// The code for a client that may have named the topic by its id.
-    package func code(usesTopicIds: Bool) -> ErrorCode { self == .unknownTopic && usesTopicIds ? .unknownTopicId : code }
+    package func code(usesTopicIds: Bool) -> ErrorCode {
+        self == .unknownTopic && usesTopicIds ? .unknownTopicId : code
+    }
 }
 
 extension AppendError {

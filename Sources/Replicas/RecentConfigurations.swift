@@ -1,5 +1,5 @@
-// The last effective configurations of topics. Many topics have the same own values, as queues do, and comparing these costs far less
-// than combining all layers.
+// The last effective configurations of topics. Many topics have the same own values, as queues do, and comparing these
+// costs far less than combining all layers.
 
 import Configuration
 
@@ -12,7 +12,7 @@ struct RecentConfigurations {
         var syncsByDefault: Bool
     }
 
-    private static let countMax = 8
+    private static let maxCount = 8
 
     /// The oldest one first.
     private var known: [(layers: Layers, configuration: TopicConfiguration)] = []
@@ -22,7 +22,7 @@ struct RecentConfigurations {
         let configuration = TopicConfiguration(
             topic: layers.topic, brokerDynamic: layers.brokerDynamic, clusterDynamic: layers.clusterDynamic, node: node,
             syncsByDefault: layers.syncsByDefault)
-        if known.count == RecentConfigurations.countMax { known.removeFirst() }
+        if known.count == RecentConfigurations.maxCount { known.removeFirst() }
         known.append((layers, configuration))
         return configuration
     }

@@ -1,4 +1,5 @@
-// Measures the free space of the log directories every second, and tells the controller which directory each replica is in.
+// Measures the free space of the log directories every second, and tells the controller which directory each replica is
+// in.
 
 import Basics
 import ClusterImage
@@ -29,49 +30,50 @@ extension ReplicaService {
     }
 
     /// Quarantines a replica whose log is unusable, and has the controller informed. Any thread may call.
-    func quarantine(_ partition: Partition, _ reason: StorageError) {
-        if local.quarantine(partition, reason) { reapplyImage() }
+    func quarantine(_ partition: Partition, reason: StorageError) {
+        if local.quarantine(partition, reason: reason) { reapplyImage() }
     }
 
     /// Limits the replicas in one request, since the controller's loop handles it at once.
-    private static let assignmentsMax = 2000
+    private static let maxAssignments = 2000
     /// Delay before a rejected assignment is sent again.
     private static let assignmentRetryDelay: Duration = .seconds(5)
 
     /// Sends the controller the log directories of replicas that the metadata do not have.
-    func sendFolderAssignments() {
+    func sendDirectoryAssignments() {
         guard node.brokerEpoch >= 0 else { return }
         // Older levels of metadata.version have no directories.
         let found = local.takeUnassigned()
         guard image.recordVersions.partition >= 1 else {
             return local.finishReporting(of: found)
         }
-        sendNextFolderAssignments(found[...])
+        sendNextDirectoryAssignments(found[...])
     }
 
-    private func sendNextFolderAssignments(_ remaining: ArraySlice<LocalReplicas.ReplicaDirectory>) {
+    private func sendNextDirectoryAssignments(_ remaining: ArraySlice<LocalReplicas.ReplicaDirectory>) {
         guard !remaining.isEmpty else { return }
-        let replicas = Array(remaining.prefix(ReplicaService.assignmentsMax))
-        sendFolderAssignments(replicas) { isAccepted in
+        let replicas = Array(remaining.prefix(ReplicaService.maxAssignments))
+        sendDirectoryAssignments(replicas) { isAccepted in
             self.local.finishReporting(of: replicas)
-            if !isAccepted { self.retryFolderAssignments(replicas) }
-            self.sendNextFolderAssignments(remaining.dropFirst(ReplicaService.assignmentsMax))
+            if !isAccepted { self.retryDirectoryAssignments(replicas) }
+            self.sendNextDirectoryAssignments(remaining.dropFirst(ReplicaService.maxAssignments))
         }
     }
 
-    private func retryFolderAssignments(_ replicas: [LocalReplicas.ReplicaDirectory]) {
+    private func retryDirectoryAssignments(_ replicas: [LocalReplicas.ReplicaDirectory]) {
         _ = node.controllerLoop.schedule(at: node.controllerLoop.now + ReplicaService.assignmentRetryDelay) {
             guard !self.node.isStopping else { return }
-            self.local.recordUnassigned(replicas, self.image)
-            self.sendFolderAssignments()
+            self.local.recordUnassigned(replicas, image: self.image)
+            self.sendDirectoryAssignments()
         }
     }
 
-    /// Sends the log directories of `found`. `completion` runs inside the controller's loop, with whether the controller has
-    /// accepted all.
-    func sendFolderAssignments(_ found: [LocalReplicas.ReplicaDirectory], _ completion: @escaping (Bool) -> Void) {
+    /// Sends the log directories of `found`. `completion` runs inside the controller's loop, with whether the
+    /// controller has accepted all.
+    func sendDirectoryAssignments(_ found: [LocalReplicas.ReplicaDirectory], completion: @escaping (Bool) -> Void) {
         guard let controllerClient = node.controllerClient?.value else { return completion(false) }
-        let (id, epoch) = (node.nodeId, node.brokerEpoch)
+        let id = node.nodeId
+        let epoch = node.brokerEpoch
         let request = AssignReplicasToDirsRequest {
             $0.brokerId = id.rawValue
             $0.brokerEpoch = epoch
@@ -79,7 +81,9 @@ extension ReplicaService {
                 $0.directories.append(
                     AssignReplicasToDirsRequest.DirectoryData {
                         $0.id = directory
-                        for (topic, replicas) in Dictionary(grouping: here, by: \.topicId).sorted(by: { $0.key < $1.key }) {
+                        for (topic, replicas) in Dictionary(grouping: here, by: \.topicId).sorted(by: {
+                            $0.key < $1.key
+                        }) {
                             $0.topics.append(
                                 AssignReplicasToDirsRequest.TopicData {
                                     $0.topicId = topic
@@ -94,8 +98,9 @@ extension ReplicaService {
         controllerClient.send(request, deadline: node.controllerLoop.now + .seconds(30)) { result in
             guard case .success(let response) = result, !response.errorCode.isError else {
                 self.node.logger.error(
-                    "broker", "cannot report the log directories of replicas to the controller; trying again later",
-                    [("reason", result.reason(\.errorCode))])
+                    "broker",
+                    message: "cannot report the log directories of replicas to the controller; trying again later",
+                    fields: [("reason", result.reason(\.errorCode))])
                 return completion(false)
             }
             let partitions = response.directories.flatMap(\.topics).flatMap(\.partitions)
@@ -104,7 +109,7 @@ extension ReplicaService {
     }
 
     /// Begins the folder moves that were requested, or that were in progress at the last stop. Any thread may call.
-    package func startPendingFolderMoves() {
+    package func startPendingDirectoryMoves() {
         guard let moves = state.withLock({ $0.moves }) else { return }
         moves.confinement.post { moves.value.startPendingMoves() }
     }

@@ -1,8 +1,8 @@
-// The replicas of a running node: applies each committed image to them, and runs their background work. `LocalReplicas` has the
-// logs and their directories.
+// The replicas of a running node: applies each committed image to them, and runs their background work. `LocalReplicas`
+// has the logs and their directories.
 //
-// A committed image is applied to the replicas on the pool, then every loop gets the view with them. One image is applied at a
-// time.
+// A committed image is applied to the replicas on the pool, then every loop gets the view with them. One image is
+// applied at a time.
 
 package import Basics
 package import ClusterImage
@@ -20,7 +20,7 @@ package final class ReplicaService: Sendable {
     package let local: LocalReplicas
     package let quotas: ReplicationQuotas
     /// Time that a follower may lag and stay in sync.
-    package let replicaLagMax: Duration
+    package let maxReplicaLag: Duration
     package let inSyncChanges = InSyncChanges()
     let state: Mutex<State>
 
@@ -37,7 +37,7 @@ package final class ReplicaService: Sendable {
         /// Checks whether other replicas have records that logs of this node lack.
         var incompleteLeaders: Confined<IncompleteLeaders>?
         /// Moves replicas between log directories.
-        var moves: Confined<FolderMoves>?
+        var moves: Confined<DirectoryMoves>?
         var peers: Confined<BrokerPeers>?
     }
 
@@ -53,7 +53,7 @@ package final class ReplicaService: Sendable {
         self.node = node
         self.local = local
         quotas = ReplicationQuotas(node.configuration)
-        replicaLagMax = .milliseconds(Int64(node.configuration.int("replica.lag.time.max.ms")))
+        maxReplicaLag = .milliseconds(Int64(node.configuration.int("replica.lag.time.max.ms")))
         state = Mutex(State(view: ClusterView(image: image)))
     }
 
@@ -67,12 +67,12 @@ package final class ReplicaService: Sendable {
     /// Starts the parts that send requests to the controller. Inside its loop.
     package func connect(_ controller: ControllerClient) {
         let loop = node.controllerLoop
-        let alterPartitionSender = Confined(AlterPartitionSender(controllerClient: controller, loop: loop, service: self), to: loop)
+        let alterPartitionSender = Confined(
+            AlterPartitionSender(controllerClient: controller, loop: loop, service: self), to: loop)
         let peers = node.makePeers(on: loop, clientId: "node-\(node.nodeId)") { [unowned self] in image }
         let incomplete = IncompleteLeaders(service: self, loop: loop, controllerClient: controller, peers: peers)
-        let (incompleteLeaders, moves) = (
-            Confined(incomplete, to: loop), Confined(FolderMoves(service: self, loop: loop), to: loop)
-        )
+        let incompleteLeaders = Confined(incomplete, to: loop)
+        let moves = Confined(DirectoryMoves(service: self, loop: loop), to: loop)
         let confinedPeers = Confined(peers, to: loop)
         state.withLock { state in
             state.peers = confinedPeers
@@ -84,17 +84,19 @@ package final class ReplicaService: Sendable {
 
     /// Starts the background work. Inside the controller's loop, once the node serves.
     package func start() {
-        sendFolderAssignments()
+        sendDirectoryAssignments()
         let configuration = node.configuration
         node.every(.milliseconds(Int64(configuration.int("replica.high.watermark.checkpoint.interval.ms")))) {
             self.node.environment.pool.run { self.local.tryWritingCheckpoints() }
         }
-        node.every(.milliseconds(Int64(configuration.int("producer.id.expiration.check.interval.ms")))) { self.expireProducers() }
-        node.every(replicaLagMax / 2) { self.proposeInSyncChanges() }
+        node.every(.milliseconds(Int64(configuration.int("producer.id.expiration.check.interval.ms")))) {
+            self.expireProducers()
+        }
+        node.every(maxReplicaLag / 2) { self.proposeInSyncChanges() }
         node.every(.seconds(1)) { self.state.withLock { $0.incompleteLeaders }?.value.checkWaiting() }
         startDiskSpaceChecks()
         startMaintenance()
-        startPendingFolderMoves()
+        startPendingDirectoryMoves()
     }
 
     private func expireProducers() {
@@ -117,19 +119,23 @@ package final class ReplicaService: Sendable {
     /// The value of a dynamic broker key: of this broker, of the cluster, or of the configuration file.
     package func setting(_ key: String) -> String? { dynamic(key) ?? node.configuration[key] }
 
-    package func dynamicInt(_ key: String) -> Int { dynamic(key).flatMap(wholeNumber) ?? node.configuration.int(key) }
+    package func dynamicInt(_ key: String) -> Int { dynamic(key).flatMap(parseInteger) ?? node.configuration.int(key) }
 
-    package func dynamicList(_ key: String) -> [String] { dynamic(key).map { splitList($0) } ?? node.configuration.list(key) }
+    package func dynamicList(_ key: String) -> [String] {
+        dynamic(key).map { splitList($0) } ?? node.configuration.list(key)
+    }
 
     private func dynamic(_ key: String) -> String? { image.brokerSetting(key, of: node.configuration.nodeId) }
 
     // MARK: Metadata
 
-    /// Applies a committed image. `completion` runs inside the controller's loop when all loops have its view. A newer image
-    /// replaces one that still waits.
-    package func publish(_ image: ClusterImage, _ touched: MetadataDriver.ChangedTopics, completion: @escaping () -> Void) {
+    /// Applies a committed image. `completion` runs inside the controller's loop when all loops have its view. A newer
+    /// image replaces one that still waits.
+    package func publish(_ image: ClusterImage, touched: MetadataDriver.ChangedTopics, completion: @escaping () -> Void)
+    {
         enqueueImage(
-            PendingView(image: image, changedTopics: touched, completions: [Confined(completion, to: node.controllerLoop)]))
+            PendingView(
+                image: image, changedTopics: touched, completions: [Confined(completion, to: node.controllerLoop)]))
     }
 
     /// Applies the present image again, such as after a failure.
@@ -143,7 +149,7 @@ package final class ReplicaService: Sendable {
             }
             var pending = state.pendingView ?? PendingView()
             pending.image = next.image ?? pending.image
-            pending.changedTopics.form(next.changedTopics)
+            pending.changedTopics.formUnion(next.changedTopics)
             pending.completions += next.completions
             state.pendingView = pending
             return false
@@ -168,14 +174,14 @@ package final class ReplicaService: Sendable {
                 viewer.confinement.post {
                     viewer.value(view)
                     guard shared.decrement() == 0 else { return }
-                    loop.post { self.applied(affected, next.completions) }
+                    loop.post { self.applied(affected, completions: next.completions) }
                 }
             }
-            if viewers.isEmpty { loop.post { self.applied(affected, next.completions) } }
+            if viewers.isEmpty { loop.post { self.applied(affected, completions: next.completions) } }
         }
     }
 
-    private func applied(_ affected: Set<Uuid>?, _ completions: [Confined<() -> Void>]) {
+    private func applied(_ affected: Set<Uuid>?, completions: [Confined<() -> Void>]) {
         let next = state.withLock { state in
             precondition(state.isApplying, "the application of an image ends once")
             defer { state.pendingView = nil }
@@ -183,7 +189,7 @@ package final class ReplicaService: Sendable {
             return state.pendingView
         }
         if let next { applyOnPool(next) }
-        sendFolderAssignments()
+        sendDirectoryAssignments()
         proposeInSyncChanges(affected)
         for completion in completions { completion.value() }
     }

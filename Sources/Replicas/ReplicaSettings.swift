@@ -37,7 +37,7 @@ extension ReplicaService {
 
 extension LogConfiguration {
     /// The settings for the log of `partition`.
-    init(_ topic: TopicConfiguration, of partition: TopicPartition, _ topicId: Uuid) {
+    init(_ topic: TopicConfiguration, of partition: TopicPartition, topicId: Uuid) {
         self.init()
         // An FNV-1a hash: it differs between partitions and stays the same after a restart.
         jitterSeed = partition.description.utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
@@ -51,16 +51,17 @@ extension LogConfiguration {
         compactionLagMilliseconds = topic.compactionLagMilliseconds
         compactionLagMaxMilliseconds = topic.compactionLagMaxMilliseconds
         segmentBytes = topic.segmentBytes
-        // Compaction skips the active segment, so the segment must end before its records reach the maximum lag (KIP-354).
-        let ageMax = topic.isCompacted ? topic.compactionLagMaxMilliseconds : .max
-        segmentAge = .milliseconds(min(topic.segmentMilliseconds, ageMax))
+        // Compaction skips the active segment, so the segment must end before its records reach the maximum lag
+        // (KIP-354).
+        let maxAge = topic.isCompacted ? topic.compactionLagMaxMilliseconds : .max
+        segmentAge = .milliseconds(min(topic.segmentMilliseconds, maxAge))
         segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
         segmentIndexBytes = topic.segmentIndexBytes
         indexIntervalBytes = topic.indexIntervalBytes
         guard let tiering = topic.tiering else { return }
         remoteId = tiering.id(topicId)
         // Only whole segments leave the disk.
-        segmentBytes = min(segmentBytes, PartitionLog.objectBytesMax)
+        segmentBytes = min(segmentBytes, PartitionLog.maxObjectBytes)
         segmentAge = min(segmentAge, .milliseconds(tiering.rollMilliseconds))
     }
 }
@@ -69,8 +70,8 @@ extension SyncPolicy {
     /// The sync policy of a topic.
     init(_ topic: TopicConfiguration) {
         self.init(
-            recordsMax: topic.flushRecords,
-            ageMax: topic.flushMilliseconds == .max ? nil : .milliseconds(topic.flushMilliseconds))
+            maxRecords: topic.flushRecords,
+            maxAge: topic.flushMilliseconds == .max ? nil : .milliseconds(topic.flushMilliseconds))
     }
 }
 

@@ -1,9 +1,9 @@
-// Quotas for replication (KIP-73): the bytes that a leader sends to throttled followers, that a follower fetches for throttled
-// replicas, and that folder moves copy.
+// Quotas for replication (KIP-73): the bytes that a leader sends to throttled followers, that a follower fetches for
+// throttled replicas, and that folder moves copy.
 //
-// A quota delays only replicas that are not in sync, so that it never removes one from the in-sync set, but it counts the bytes
-// of all throttled replicas. It is checked before a piece is sent and counts the piece afterwards: a piece larger than the
-// quota passes, and the next one waits. Any thread may call.
+// A quota delays only replicas that are not in sync, so that it never removes one from the in-sync set, but it counts
+// the bytes of all throttled replicas. It is checked before a piece is sent and counts the piece afterwards: a piece
+// larger than the quota passes, and the next one waits. Any thread may call.
 
 package import Basics
 import Configuration
@@ -16,7 +16,7 @@ package final class ReplicationQuota: Sendable {
     private let rate: Mutex<ByteRate>
 
     /// `key` is the configuration key of the quota in bytes per second, `prefix` that of its sampling keys.
-    init(_ key: String, prefix: String, _ node: NodeConfiguration) {
+    init(_ key: String, prefix: String, node: NodeConfiguration) {
         self.key = key
         rate = Mutex(
             ByteRate(
@@ -43,10 +43,10 @@ package struct ReplicationQuotas: Sendable {
     package let balance = CopyThrottle()
 
     init(_ node: NodeConfiguration) {
-        leader = ReplicationQuota("leader.replication.throttled.rate", prefix: "replication", node)
-        follower = ReplicationQuota("follower.replication.throttled.rate", prefix: "replication", node)
+        leader = ReplicationQuota("leader.replication.throttled.rate", prefix: "replication", node: node)
+        follower = ReplicationQuota("follower.replication.throttled.rate", prefix: "replication", node: node)
         moves = ReplicationQuota(
-            "replica.alter.log.dirs.io.max.bytes.per.second", prefix: "alter.log.dirs.replication", node)
+            "replica.alter.log.dirs.io.max.bytes.per.second", prefix: "alter.log.dirs.replication", node: node)
     }
 }
 

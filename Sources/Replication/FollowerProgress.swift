@@ -1,7 +1,8 @@
 // The progress of one follower, from its fetches in this leader epoch.
 //
-// `caughtUpAt` is the last time at which the follower had all records of the leader. A follower has all records below its fetch offset. So if it
-// fetches from the offset where the leader's log ended at the fetch before, it had caught up at that time (KIP-16).
+// `caughtUpAt` is the last time at which the follower had all records of the leader. A follower has all records below
+// its fetch offset. So if it fetches from the offset where the leader's log ended at the fetch before, it had caught up
+// at that time (KIP-16).
 
 package import Basics
 
@@ -23,7 +24,8 @@ package struct FollowerProgress: Hashable, Sendable {
     /// The leader's log end offset at the last fetch.
     private var endAtFetch: Offset = .none
 
-    /// A follower that has not fetched yet. An in-sync one leaves the ISR if it does not do so within `replica.lag.time.max.ms`.
+    /// A follower that has not fetched yet. An in-sync one leaves the ISR if it does not do so within
+    /// `replica.lag.time.max.ms`.
     init(_ id: NodeId, isInSync: Bool, at now: Instant) {
         self.id = id
         caughtUpAt = isInSync ? now : nil
@@ -46,17 +48,18 @@ package struct FollowerProgress: Hashable, Sendable {
         return true
     }
 
-    /// Records that the follower has joined the ISR. The time of its last fetch counts as caught up. Otherwise a follower could join and leave
-    /// again and again while too few replicas are in sync, since it cannot get more records then.
+    /// Records that the follower has joined the ISR. The time of its last fetch counts as caught up. Otherwise a
+    /// follower could join and leave again and again while too few replicas are in sync, since it cannot get more
+    /// records then.
     mutating func recordJoin() {
         if let fetchedAt { caughtUpAt = max(caughtUpAt ?? fetchedAt, fetchedAt) }
     }
 
-    /// Whether the follower has caught up within the last `lagMax`.
-    func isCaughtUp(leaderEnd: Offset, at now: Instant, lagMax: Duration) -> Bool {
+    /// Whether the follower has caught up within the last `maxLag`.
+    func isCaughtUp(leaderEnd: Offset, at now: Instant, maxLag: Duration) -> Bool {
         if end == leaderEnd { return true }
         guard let caughtUpAt else { return false }
-        return now - caughtUpAt <= lagMax
+        return now - caughtUpAt <= maxLag
     }
 }
 

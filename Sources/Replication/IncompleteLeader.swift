@@ -13,7 +13,9 @@ package struct LogReach: Hashable, Comparable, Sendable {
         self.end = end
     }
 
-    package static func < (left: LogReach, right: LogReach) -> Bool { (left.epoch, left.end) < (right.epoch, right.end) }
+    package static func < (left: LogReach, right: LogReach) -> Bool {
+        (left.epoch, left.end) < (right.epoch, right.end)
+    }
 }
 
 package enum IncompleteLeader {
@@ -25,8 +27,8 @@ package enum IncompleteLeader {
         case transferLeadership(NodeId)
     }
 
-    /// `missing` begins at the first missing offset and ends at the former log end offset. `others` has the ends of the other replicas' logs, nil
-    /// for those that have not responded. `isLate` says that the deadline has passed.
+    /// `missing` begins at the first missing offset and ends at the former log end offset. `others` has the ends of the
+    /// other replicas' logs, nil for those that have not responded. `isLate` says that the deadline has passed.
     package static func decide(
         own: LogReach, missing: Range<Offset>, others: [(id: NodeId, reach: LogReach?)], isLate: Bool
     ) -> Decision {

@@ -1,5 +1,5 @@
-// The append lane, and the wait of appends for the high watermark. An append has three steps: plan, write, publish. In the simulator other
-// event loops run between them, as other threads do in production.
+// The append lane, and the wait of appends for the high watermark. An append has three steps: plan, write, publish. In
+// the simulator other event loops run between them, as other threads do in production.
 
 package import Basics
 package import Environment
@@ -14,7 +14,8 @@ package struct AppendRequest: Sendable {
     /// 0: no response; 1: a response after the write; -1: a response after all in-sync replicas have the records.
     package var acks: Int16
     package var origin: AppendOrigin
-    /// `predict` has found room for the batch, and its delayed records are stored. A full queue or disk must not reject it any more.
+    /// `predict` has found room for the batch, and its delayed records are stored. A full queue or disk must not reject
+    /// it any more.
     package var isAdmitted = false
     /// Called with `.done`, and with `.parked` before if the response must wait. On any thread.
     package var completion: @Sendable (AppendProgress) -> Void
@@ -31,9 +32,10 @@ package struct AppendRequest: Sendable {
 }
 
 extension AppendRequest {
-    /// Whether the response waits after the write: until `committed`, the high watermark, reaches `end`, or for a sync. A rejected
-    /// request is not in the log, and does not wait. Static, since a copy of a request costs more than this.
-    fileprivate static func waits(acks: Int16, for result: AppendResult, forSync: Bool, _ end: Offset, _ committed: Offset?) -> Bool
+    /// Whether the response waits after the write: until `committed`, the high watermark, reaches `end`, or for a sync.
+    /// A rejected request is not in the log, and does not wait. Static, since a copy of a request costs more than this.
+    fileprivate static func waits(acks: Int16, for result: AppendResult, forSync: Bool, end: Offset, committed: Offset?)
+        -> Bool
     {
         if result.isRejected { return false }
         return acks == -1 ? committed.map { $0 < end } ?? true : acks != 0 && forSync
@@ -84,15 +86,15 @@ extension Partition {
     package func append(_ request: AppendRequest, on loop: any EventLoop) {
         enum Next { case nothing, write, reject(AppendError) }
         // Read once, since it needs a lock.
-        let folder = folder
-        if let failure = folder.failure { return request.completion(.done(.rejected(.storage(failure)))) }
+        let directory = directory
+        if let failure = directory.failure { return request.completion(.done(.rejected(.storage(failure)))) }
         let next = state.withLock { state -> Next in
             guard let hasEnoughInSync = state.leader?.hasEnoughInSync else { return .reject(.notLeader) }
             if request.acks == -1, !hasEnoughInSync { return .reject(.notEnoughReplicas) }
             // Last, since a rejected request needs no space.
             let priority = request.isAdmitted || request.batch.header.isControl ? .coordinator : spacePriority
-            guard folder.reserveSpace(request.batch.header.byteCount, priority: priority) else {
-                return .reject(.storage(.file(FileError(.noSpace, "append", path: folder.path))))
+            guard directory.reserveSpace(request.batch.header.byteCount, priority: priority) else {
+                return .reject(.storage(.file(FileError(.noSpace, operation: "append", path: directory.path))))
             }
             // Where one waits, others often follow.
             if state.queue.isEmpty { state.queue.reserveCapacity(4) }
@@ -128,26 +130,33 @@ extension Partition {
         case .none: break
         case .other(let body): body()
         case .append(let requests, let epoch, let isChecked):
-            isChecked ? check(requests, epoch, on: loop) : append(requests, epoch, hasRoom: nil, on: loop)
+            isChecked
+                ? check(requests, epoch: epoch, on: loop) : append(requests, epoch: epoch, hasCapacity: nil, on: loop)
         }
     }
 
     @inline(never)
-    private func check(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
-        guard let rules = ids.withLock({ $0.rules }) else { return appendWithinLimits(requests, epoch, on: loop) }
-        appendFirstCopies(requests, epoch, rules, on: loop)
+    private func check(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
+        guard let rules = ids.withLock({ $0.rules }) else {
+            return appendWithinLimits(requests, epoch: epoch, on: loop)
+        }
+        appendDeduplicated(requests, epoch: epoch, rules: rules, on: loop)
     }
 
-    func appendWithinLimits(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
-        guard state.withLock({ $0.limitsAppends }) else { return append(requests, epoch, hasRoom: nil, on: loop) }
-        let gate = BacklogGate(self, epoch, at: loop.now)
-        append(requests, epoch, hasRoom: { requests[$0].isAdmitted || gate.hasRoom(for: requests[$0].batch.header) }, on: loop)
+    func appendWithinLimits(_ requests: [AppendRequest], epoch: LeaderEpoch, on loop: any EventLoop) {
+        guard state.withLock({ $0.limitsAppends }) else {
+            return append(requests, epoch: epoch, hasCapacity: nil, on: loop)
+        }
+        let gate = BacklogGate(self, epoch: epoch, at: loop.now)
+        append(
+            requests, epoch: epoch,
+            hasCapacity: { requests[$0].isAdmitted || gate.hasCapacity(for: requests[$0].batch.header) }, on: loop)
     }
 
     private func append(
-        _ requests: [AppendRequest], _ epoch: LeaderEpoch, hasRoom: ((Int) -> Bool)?, on loop: any EventLoop
+        _ requests: [AppendRequest], epoch: LeaderEpoch, hasCapacity: ((Int) -> Bool)?, on loop: any EventLoop
     ) {
-        var plan = log.plan(requests.count, epoch: epoch, at: loop.now, hasRoom: hasRoom) {
+        var plan = log.plan(requests.count, epoch: epoch, at: loop.now, hasCapacity: hasCapacity) {
             (requests[$0].batch, requests[$0].origin)
         }
         guard loop.interleavesSteps else {
@@ -172,7 +181,7 @@ extension Partition {
             return true
         } catch {
             log.rollBack(plan)
-            folder.returnSpace(requests.byteCount)
+            directory.returnSpace(requests.byteCount)
             for request in requests { request.completion(.done(.rejected(.storage(error)))) }
             loop.post { self.passLane(on: loop) }
             return false
@@ -180,12 +189,14 @@ extension Partition {
     }
 
     @inline(never)
-    private func noteTtlHeader(in plan: PartitionLog.AppendPlan) { ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
+    private func noteTtlHeader(in plan: PartitionLog.AppendPlan) {
+        ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing)
+    }
 
     private func publish(_ plan: PartitionLog.AppendPlan, for requests: [AppendRequest], on loop: any EventLoop) {
         for index in 0..<requests.count where requests[index].batch.hasTtl { noteTtlHeader(in: plan) }
         log.publish(plan)
-        if plan.leavesOut { folder.returnSpace(requests.byteCount - plan.byteCount) }
+        if plan.leavesOut { directory.returnSpace(requests.byteCount - plan.byteCount) }
         traffic.received(plan.byteCount, records: Int(plan.endOffset - plan.firstOffset), appends: requests.count)
         if plan.rolls { onRoll(log) }
         let end = plan.endOffset
@@ -193,22 +204,25 @@ extension Partition {
         // Made when they are needed, since most requests need theirs once.
         func result(_ index: Int) -> AppendResult {
             let outcome = plan.outcome(index)
-            if case .outOfOrder = outcome.verdict { return outOfOrderResult(for: requests[index].batch.header, at: loop.now) }
-            return AppendResult(outcome.verdict, at: outcome.baseOffset, start)
+            if case .outOfOrder = outcome.verdict {
+                return outOfOrderResult(for: requests[index].batch.header, at: loop.now)
+            }
+            return AppendResult(outcome.verdict, at: outcome.baseOffset, start: start)
         }
         func waits(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
-            AppendRequest.waits(acks: requests[index].acks, for: result(index), forSync: waitsForSync, end, committed)
+            AppendRequest.waits(
+                acks: requests[index].acks, for: result(index), forSync: waitsForSync, end: end, committed: committed)
         }
         let unsynced = end - log.recoveryPoint
         let (committed, waitsForSync, more, followers) = state.withLock { state -> (Offset?, Bool, Bool, [Watcher]) in
-            let waitsForSync = unsynced >= state.syncPolicy.recordsMax
+            let waitsForSync = unsynced >= state.syncPolicy.maxRecords
             let more = state.hasMore
             if !more { state.isWriting = false }
             // A comparison with nil would copy the leader.
             let committed = waitsForSync ? state.leader?.highWatermark : state.leader?.raiseLocalEnd(to: end)
             guard committed != nil else { return (nil, waitsForSync, more, []) }
             for index in requests.indices where waits(index, waitsForSync, committed) {
-                state.park(requests[index], result(index), end: end)
+                state.park(requests[index], result: result(index), end: end)
             }
             return (committed, waitsForSync, more, state.takeReplicaWatchers { _ in true })
         }
@@ -239,7 +253,8 @@ extension Partition {
     func raiseHighWatermark(to offset: Offset) {
         let (before, _) = committedEnd.max(offset.rawValue, ordering: .acquiringAndReleasing)
         guard offset.rawValue > before else { return }
-        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark after a truncation.
+        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark after
+        // a truncation.
         let end = log.endOffset
         if offset > end { committedEnd.min(end.rawValue, ordering: .acquiringAndReleasing) }
         log.dropCommittedTransactions(below: offset)
@@ -258,7 +273,7 @@ extension Partition {
 
 extension Partition.State {
     /// Parks an appended request until its records are committed, or synced.
-    fileprivate mutating func park(_ request: AppendRequest, _ result: AppendResult, end: Offset) {
+    fileprivate mutating func park(_ request: AppendRequest, result: AppendResult, end: Offset) {
         if request.acks == -1 {
             assert(unacknowledged.last?.committedAt ?? end <= end, "requests wait in the order of their offsets")
             unacknowledged.append(
@@ -284,11 +299,12 @@ extension [AppendRequest] {
 
 extension AppendResult {
     /// The result of a request whose batch had `verdict`, in a log that begins at `start`.
-    init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, _ start: Offset) {
+    init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, start: Offset) {
         self =
             switch verdict {
             case .append: .appended(baseOffset: baseOffset, startOffset: start)
-            case .duplicate(let batch): .duplicate(baseOffset: batch.baseOffset, timestamp: batch.timestamp, startOffset: start)
+            case .duplicate(let batch):
+                .duplicate(baseOffset: batch.baseOffset, timestamp: batch.timestamp, startOffset: start)
             case .outOfOrder: .rejected(.outOfOrderSequence)
             case .fencedEpoch: .rejected(.fencedProducerEpoch)
             case .fencedCoordinator: .rejected(.fencedCoordinatorEpoch)

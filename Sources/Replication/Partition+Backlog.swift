@@ -1,5 +1,5 @@
-// What waits in a partition for the share groups that must do it. Each group reports how far it is, from its own event loop. By that the
-// append lane refuses what exceeds a limit, and done records are deleted.
+// What waits in a partition for the share groups that must do it. Each group reports how far it is, from its own event
+// loop. By that the append lane refuses what exceeds a limit, and done records are deleted.
 //
 // Rule: a group that has not reported to this leader has done nothing.
 
@@ -11,11 +11,13 @@ import Synchronization
 package struct BacklogRules: Hashable, Sendable {
     package var groups: [String]
     /// Limits at which appends are refused; nil for none.
-    package var recordsMax: Int?
-    package var bytesMax: Int?
+    package var maxRecords: Int?
+    package var maxBytes: Int?
 
-    package init(groups: [String], recordsMax: Int?, bytesMax: Int?) {
-        (self.groups, self.recordsMax, self.bytesMax) = (groups, recordsMax, bytesMax)
+    package init(groups: [String], maxRecords: Int?, maxBytes: Int?) {
+        self.groups = groups
+        self.maxRecords = maxRecords
+        self.maxBytes = maxBytes
     }
 }
 
@@ -43,10 +45,10 @@ struct Backlog: Sendable {
     }
 }
 
-/// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does not know: a later
-/// batch that finds room would overtake the refused one, which could never be stored then.
+/// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does
+/// not know: a later batch that finds room would overtake the refused one, which could never be stored then.
 final class RefusedBatches: Sendable {
-    private static let countMax = 10_000
+    private static let maxCount = 10_000
     /// A producer that does not repeat its batch for so long has given it up.
     private static let lifetime = Duration.seconds(60)
 
@@ -61,9 +63,10 @@ final class RefusedBatches: Sendable {
     func record(_ header: BatchHeader, isRefused: Bool, at now: Instant) {
         guard header.hasProducerId else { return }
         first.withLock { first in
-            if first.count >= RefusedBatches.countMax { first = first.filter { now < $0.value.until } }
-            guard first.count < RefusedBatches.countMax || first[header.producerId] != nil else { return }
-            first[header.producerId] = isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
+            if first.count >= RefusedBatches.maxCount { first = first.filter { now < $0.value.until } }
+            guard first.count < RefusedBatches.maxCount || first[header.producerId] != nil else { return }
+            first[header.producerId] =
+                isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
         }
     }
 }
@@ -72,8 +75,11 @@ extension Partition {
     /// Nil for a partition that no group must do.
     package func setBacklogRules(_ rules: BacklogRules?) {
         state.withLock { state in
-            state.limitsAppends = rules?.recordsMax != nil || rules?.bytesMax != nil
-            guard let rules else { return state.backlog = nil }
+            state.limitsAppends = rules?.maxRecords != nil || rules?.maxBytes != nil
+            guard let rules else {
+                state.backlog = nil
+                return
+            }
             var backlog = state.backlog ?? Backlog(rules: rules)
             (backlog.rules, backlog.progress) = (rules, backlog.progress.filter { rules.groups.contains($0.key) })
             state.backlog = backlog
@@ -84,7 +90,10 @@ extension Partition {
     package func report(_ progress: GroupProgress?, of group: String, in epoch: LeaderEpoch) {
         state.withLock { state in
             guard state.leader?.epoch == epoch, var backlog = state.backlog.take() else { return }
-            if backlog.epoch != epoch { (backlog.epoch, backlog.progress) = (epoch, [:]) }
+            if backlog.epoch != epoch {
+                backlog.epoch = epoch
+                backlog.progress = [:]
+            }
             if backlog.rules.groups.contains(group) { backlog.progress[group] = progress }
             state.backlog = backlog
         }
@@ -92,16 +101,18 @@ extension Partition {
 
     /// No group needs a record below this offset; nil on a follower, and without groups.
     package var deletableEnd: Offset? {
-        let ends = state.withLock { state in state.leader.flatMap { state.backlog?.progress(in: $0.epoch) } }?.map(\.deletable)
+        let ends = state.withLock { state in state.leader.flatMap { state.backlog?.progress(in: $0.epoch) } }?.map(
+            \.deletable)
         return ends?.min().map { min($0, highWatermark) }
     }
 
-    /// No record at or above this offset has the header `martlet-ttl`. A leader knows that of what it has appended itself.
+    /// No record at or above this offset has the header `martlet-ttl`. A leader knows that of what it has appended
+    /// itself.
     package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
 }
 
-/// Decides which batches of one plan the limits have room for. An empty queue takes any batch: else one that exceeds a limit by itself could
-/// never be stored. Owner: the thread that has the append lane.
+/// Decides which batches of one plan the limits have room for. An empty queue takes any batch: else one that exceeds a
+/// limit by itself could never be stored. Owner: the thread that has the append lane.
 final class BacklogGate {
     private let rules: BacklogRules?
     private let now: Instant
@@ -110,21 +121,29 @@ final class BacklogGate {
     private var records: Int
     private var bytes: Int
 
-    init(_ partition: Partition, _ epoch: LeaderEpoch, at now: Instant) {
-        let (backlog, log) = (partition.state.withLock { $0.backlog }, partition.log)
+    init(_ partition: Partition, epoch: LeaderEpoch, at now: Instant) {
+        let backlog = partition.state.withLock { $0.backlog }
+        let log = partition.log
         let progress = backlog?.progress(in: epoch) ?? []
-        (self.now, rules, refused) = (now, backlog?.rules, backlog?.refused ?? RefusedBatches())
+        self.now = now
+        rules = backlog?.rules
+        refused = backlog?.refused ?? RefusedBatches()
         records = Int(log.endOffset - max(log.startOffset, progress.map(\.passed).min() ?? .zero))
-        bytes = rules?.bytesMax == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
+        bytes = rules?.maxBytes == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
     }
 
-    func hasRoom(for header: BatchHeader) -> Bool {
+    func hasCapacity(for header: BatchHeader) -> Bool {
         guard !refused.isOvertaken(by: header, at: now) else { return false }
-        let (count, size) = (records + Int(header.recordCount), bytes + header.byteCount)
-        let fits = count <= rules?.recordsMax ?? .max && size <= rules?.bytesMax ?? .max
-        let isAdmitted = fits || header.recordCount == 0 || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
+        let count = records + Int(header.recordCount)
+        let size = bytes + header.byteCount
+        let fits = count <= rules?.maxRecords ?? .max && size <= rules?.maxBytes ?? .max
+        let isAdmitted =
+            fits || header.recordCount == 0 || (records <= 0 && rules?.maxRecords != 0 && rules?.maxBytes != 0)
         refused.record(header, isRefused: !isAdmitted, at: now)
-        if isAdmitted { (records, bytes) = (count, size) }
+        if isAdmitted {
+            records = count
+            bytes = size
+        }
         return isAdmitted
     }
 }

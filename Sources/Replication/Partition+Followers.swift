@@ -12,17 +12,17 @@ package enum ReplicaFetchError: Error, Hashable, Sendable {
 }
 
 extension Partition {
-    /// Records a follower's fetch in `epoch`. Returns whether the follower may join the in-sync replicas. The caller has checked that the
-    /// follower's log does not diverge from this one below the fetch offset.
+    /// Records a follower's fetch in `epoch`. Returns whether the follower may join the in-sync replicas. The caller
+    /// has checked that the follower's log does not diverge from this one below the fetch offset.
     package func recordFetch(
-        _ fetch: ReplicaFetch, in epoch: LeaderEpoch, at now: Instant, lagMax: Duration
+        _ fetch: ReplicaFetch, in epoch: LeaderEpoch, at now: Instant, maxLag: Duration
     ) -> Result<Bool, ReplicaFetchError> {
         let end = log.endOffset
         let (verdict, committed, watchers) = state.withLock {
             state -> (PartitionLeader.FetchVerdict?, Offset, [Watcher]) in
             guard state.leader?.epoch == epoch else { return (nil, .zero, []) }
             let start = state.leader?.follower(fetch.replica)?.start
-            let verdict = state.leader?.recordFetch(fetch, logEnd: end, at: now, lagMax: lagMax)
+            let verdict = state.leader?.recordFetch(fetch, logEnd: end, at: now, maxLag: maxLag)
             let isDeleted = start != state.leader?.follower(fetch.replica)?.start
             return (verdict, state.leader?.highWatermark ?? .zero, isDeleted ? state.takeStartWatchers() : [])
         }
@@ -37,8 +37,9 @@ extension Partition {
         }
     }
 
-    /// Compares this log with that of a follower whose last record before `offset` has `epoch`. If they diverge, returns the greatest epoch
-    /// that both may have, and its end offset in this log (KIP-595). Nil if they do not, or if `offset` is deleted here.
+    /// Compares this log with that of a follower whose last record before `offset` has `epoch`. If they diverge,
+    /// returns the greatest epoch that both may have, and its end offset in this log (KIP-595). Nil if they do not, or
+    /// if `offset` is deleted here.
     package func divergence(of epoch: LeaderEpoch, before offset: Offset) -> (epoch: LeaderEpoch, end: Offset)? {
         guard epoch.rawValue >= 0, offset >= log.startOffset,
             let answer = log.epochs.endOffset(for: epoch, end: log.endOffset),
@@ -47,12 +48,12 @@ extension Partition {
         return answer
     }
 
-    /// Returns the next change of the in-sync replicas to propose; nil if none is due or one is in flight. `eligible` has the broker epochs
-    /// of the brokers that may be in sync, also of this one.
-    package func proposal(at now: Instant, lagMax: Duration, eligible: [NodeId: Int64]) -> InSyncProposal? {
+    /// Returns the next change of the in-sync replicas to propose; nil if none is due or one is in flight. `eligible`
+    /// has the broker epochs of the brokers that may be in sync, also of this one.
+    package func proposal(at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]) -> InSyncProposal? {
         let end = log.endOffset
         let (proposal, committed) = state.withLock { state in
-            let proposal = state.leader?.proposal(logEnd: end, at: now, lagMax: lagMax, eligible: eligible)
+            let proposal = state.leader?.proposal(logEnd: end, at: now, maxLag: maxLag, eligible: eligible)
             return (proposal, state.leader?.highWatermark)
         }
         if let committed { raiseHighWatermark(to: committed) }
@@ -80,8 +81,9 @@ extension Partition {
         var notify: @Sendable () -> Void
     }
 
-    /// Calls `notify` once, on any thread, when the log end offset rises above `offset`, or the high watermark above the one that the
-    /// follower knows (KIP-1166); without `highWatermark` only the former. Returns nil, and does not call it, if one of them is above already.
+    /// Calls `notify` once, on any thread, when the log end offset rises above `offset`, or the high watermark above
+    /// the one that the follower knows (KIP-1166); without `highWatermark` only the former. Returns nil, and does not
+    /// call it, if one of them is above already.
     package func watchForReplica(
         at offset: Offset, knowing highWatermark: Offset?, notify: @escaping @Sendable () -> Void
     ) -> WatchToken? {
@@ -103,8 +105,8 @@ extension Partition {
         return leader?.lowWatermark(localStart: start, isLive: isLive)
     }
 
-    /// Calls `notify` once, on any thread, when the log start offset of a follower changes, or this replica stops leading. The caller must
-    /// read `lowWatermark` after this call, since earlier changes do not count.
+    /// Calls `notify` once, on any thread, when the log start offset of a follower changes, or this replica stops
+    /// leading. The caller must read `lowWatermark` after this call, since earlier changes do not count.
     package func watchLowWatermark(notify: @escaping @Sendable () -> Void) -> WatchToken {
         state.withLock { state in
             state.nextWatcher += 1

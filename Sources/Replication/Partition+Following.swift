@@ -1,6 +1,6 @@
-// The follower's side of replication. A follower appends its leader's batches unchanged, truncates records that the leader does not have, and
-// restarts its log if the leader has deleted the next records. Each of these needs the append lane, and is dropped if the leader epoch has
-// changed since the fetch.
+// The follower's side of replication. A follower appends its leader's batches unchanged, truncates records that the
+// leader does not have, and restarts its log if the leader has deleted the next records. Each of these needs the append
+// lane, and is dropped if the leader epoch has changed since the fetch.
 
 package import Basics
 package import Environment
@@ -39,12 +39,13 @@ package enum FollowerResult: Sendable {
 }
 
 extension Partition {
-    /// Returns the position of the next fetch; nil if the replica does not follow in `epoch`, or not yet. The leader counts all records below
-    /// it. If the topic requires synced records, older unsynced ones are synced first.
+    /// Returns the position of the next fetch; nil if the replica does not follow in `epoch`, or not yet. The leader
+    /// counts all records below it. If the topic requires synced records, older unsynced ones are synced first.
     package func position(in epoch: LeaderEpoch) -> FollowerPosition? {
         let policy = state.withLock { $0.follower?.epoch == epoch ? $0.syncPolicy : nil }
         guard let policy else { return nil }
-        let (end, epochs) = (log.endOffset, log.epochs)
+        let end = log.endOffset
+        let epochs = log.epochs
         guard countedEnd(policy) >= end else {
             onSyncDue(self)
             return nil
@@ -64,27 +65,28 @@ extension Partition {
             return completion(isCurrent ? .done(end: log.endOffset) : .outdated)
         }
         acquireLane { _ in
-            if loop.isInside { return self.write(response, on: loop, completion) }
-            loop.post { self.write(response, on: loop, completion) }
+            if loop.isInside { return self.write(response, on: loop, completion: completion) }
+            loop.post { self.write(response, on: loop, completion: completion) }
         }
     }
 
     private func write(
-        _ response: ReplicatedBatches, on loop: any EventLoop, _ completion: @escaping @Sendable (FollowerResult) -> Void
+        _ response: ReplicatedBatches, on loop: any EventLoop, completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
         func end(_ result: FollowerResult) {
             releaseLane(on: loop)
             completion(result)
         }
         guard state.withLock({ $0.follower?.epoch == response.epoch }) else { return end(.outdated) }
-        if let failure = folder.failure { return end(.failed(failure)) }
+        if let failure = directory.failure { return end(.failed(failure)) }
         guard continuesLog(response) else { return end(.misplaced) }
-        let priority = spacePriority == .producer && response.batches.allSatisfy(\.header.isControl) ? .coordinator : spacePriority
+        let priority =
+            spacePriority == .producer && response.batches.allSatisfy(\.header.isControl) ? .coordinator : spacePriority
         let byteCount = response.batches.reduce(0) { $0 + $1.header.byteCount }
-        guard byteCount == 0 || folder.reserveSpace(byteCount, priority: priority) else {
+        guard byteCount == 0 || directory.reserveSpace(byteCount, priority: priority) else {
             // The leader's log start offset is how this replica gets space back.
             learn(response)
-            return end(.failed(.file(FileError(.noSpace, "append", path: folder.path))))
+            return end(.failed(.file(FileError(.noSpace, operation: "append", path: directory.path))))
         }
         var plan = log.planReplicated(response.batches, at: loop.now)
         do {
@@ -93,9 +95,9 @@ extension Partition {
             log.rollBack(plan)
             return end(.failed(error))
         }
-        guard loop.interleavesSteps else { return publish(plan, response, on: loop, completion) }
+        guard loop.interleavesSteps else { return publish(plan, response: response, on: loop, completion: completion) }
         let written = plan
-        loop.runNext { self.publish(written, response, on: loop, completion) }
+        loop.runNext { self.publish(written, response: response, on: loop, completion: completion) }
     }
 
     /// Whether offsets and leader epochs of the batches do not fall, and no epoch is above the leader's.
@@ -113,8 +115,8 @@ extension Partition {
     }
 
     private func publish(
-        _ plan: PartitionLog.AppendPlan, _ response: ReplicatedBatches, on loop: any EventLoop,
-        _ completion: @escaping @Sendable (FollowerResult) -> Void
+        _ plan: PartitionLog.AppendPlan, response: ReplicatedBatches, on loop: any EventLoop,
+        completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
         log.publish(plan)
         if plan.rolls { onRoll(log) }
@@ -122,13 +124,14 @@ extension Partition {
         let end = plan.endOffset
         enum Next { case outdated, done, sync }
         let unsynced = end - log.recoveryPoint
-        let waiting = Unsynced(end: end, result: .appended(baseOffset: plan.firstOffset, startOffset: log.startOffset)) {
+        let waiting = Unsynced(end: end, result: .appended(baseOffset: plan.firstOffset, startOffset: log.startOffset))
+        {
             progress in loop.post { completion(FollowerResult(progress, end: end)) }
         }
         // With one lock: a change of role completes all parked requests, and would miss one that is added later.
         let next = state.withLock { state -> Next in
             guard state.follower?.epoch == response.epoch else { return .outdated }
-            guard unsynced >= state.syncPolicy.recordsMax else { return .done }
+            guard unsynced >= state.syncPolicy.maxRecords else { return .done }
             // The leader counts these records after the next fetch, so they must be synced before it.
             state.unsynced.append(waiting)
             return .sync
@@ -148,14 +151,17 @@ extension Partition {
 
     // MARK: Truncation
 
-    /// Truncates the log where it diverges from the leader's, on `pool`. `checkpoint` is called after that, before anything is appended.
-    /// `completion` runs inside `loop`, and once for each attempt if the truncation must be repeated.
+    /// Truncates the log where it diverges from the leader's, on `pool`. `checkpoint` is called after that, before
+    /// anything is appended. `completion` runs inside `loop`, and once for each attempt if the truncation must be
+    /// repeated.
     package func truncate(
-        to target: @escaping @Sendable (PartitionLog) -> Offset, in epoch: LeaderEpoch, pool: any Pool, on loop: any EventLoop,
+        to target: @escaping @Sendable (PartitionLog) -> Offset, in epoch: LeaderEpoch, pool: any Pool,
+        on loop: any EventLoop,
         checkpoint: @escaping @Sendable () throws(StorageError) -> Void,
         completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
-        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
+        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) {
+            log throws(StorageError) in
             let end = target(log)
             // `truncate` cannot go below the first segment.
             if end < log.view.segments[0].base {
@@ -166,7 +172,7 @@ extension Partition {
             // The leader may not know epochs without records.
             log.forgetEmptyEpochs()
         }
-        acquireLane { _ in self.alter(alteration, pool, loop) }
+        acquireLane { _ in self.alter(alteration, pool: pool, loop: loop) }
     }
 
     /// Restarts the log at `offset`, the leader's log start offset.
@@ -175,10 +181,11 @@ extension Partition {
         checkpoint: @escaping @Sendable () throws(StorageError) -> Void,
         completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
-        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
+        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) {
+            log throws(StorageError) in
             try log.truncateReplicaFully(startingAt: offset)
         }
-        acquireLane { _ in self.alter(alteration, pool, loop) }
+        acquireLane { _ in self.alter(alteration, pool: pool, loop: loop) }
     }
 
     /// Restarts the log behind the records that the leader has only in the bucket.
@@ -187,10 +194,11 @@ extension Partition {
         checkpoint: @escaping @Sendable () throws(StorageError) -> Void,
         completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
-        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
+        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) {
+            log throws(StorageError) in
             try log.restart(at: beginning)
         }
-        acquireLane { _ in self.alter(alteration, pool, loop) }
+        acquireLane { _ in self.alter(alteration, pool: pool, loop: loop) }
     }
 
     /// A truncation or restart of the log, which needs the lane until it is complete.
@@ -201,15 +209,16 @@ extension Partition {
         var body: @Sendable (PartitionLog) throws(StorageError) -> Void
     }
 
-    /// What follows an attempt. The lane is released also if the log stays truncated in part: such a log rejects every write.
+    /// What follows an attempt. The lane is released also if the log stays truncated in part: such a log rejects every
+    /// write.
     private enum Next { case release, `repeat` }
 
     /// Delay before an incomplete truncation is repeated.
     private static let alterationRetryDelay: Duration = .seconds(1)
 
-    /// Runs `alteration`, and repeats it until it is complete. Until then the lane stays taken, whatever the role is: the log is truncated in
-    /// part, or the checkpoints have offsets from before.
-    private func alter(_ alteration: Alteration, isRepeated: Bool = false, _ pool: any Pool, _ loop: any EventLoop) {
+    /// Runs `alteration`, and repeats it until it is complete. Until then the lane stays taken, whatever the role is:
+    /// the log is truncated in part, or the checkpoints have offsets from before.
+    private func alter(_ alteration: Alteration, isRepeated: Bool = false, pool: any Pool, loop: any EventLoop) {
         pool.run {
             let (result, next) = self.altered(alteration, isRepeated: isRepeated)
             if next == .release { self.releaseLane(on: loop) }
@@ -217,14 +226,16 @@ extension Partition {
                 alteration.completion(result)
                 guard next == .repeat else { return }
                 _ = loop.schedule(at: loop.now + Partition.alterationRetryDelay) {
-                    self.alter(alteration, isRepeated: true, pool, loop)
+                    self.alter(alteration, isRepeated: true, pool: pool, loop: loop)
                 }
             }
         }
     }
 
     private func altered(_ alteration: Alteration, isRepeated: Bool) -> (result: FollowerResult, next: Next) {
-        guard isRepeated || state.withLock({ $0.follower?.epoch == alteration.epoch }) else { return (.outdated, .release) }
+        guard isRepeated || state.withLock({ $0.follower?.epoch == alteration.epoch }) else {
+            return (.outdated, .release)
+        }
         // A leader is elected only after the lane is free. So the high watermark never falls on a leader.
         precondition(state.withLock { $0.leader == nil }, "only the log of a follower is truncated")
         var isAltered = false
@@ -237,7 +248,7 @@ extension Partition {
             raiseHighWatermark(to: log.localStartOffset)
             try alteration.checkpoint()
             return (.done(end: log.endOffset), .release)
-        } catch .file(let error) where !folder.isOffline && (isAltered || log.needsTruncationRetry) {
+        } catch .file(let error) where !directory.isOffline && (isAltered || log.needsTruncationRetry) {
             return (.retrying(.file(error)), .repeat)
         } catch {
             return (.failed(error), .release)

@@ -1,7 +1,9 @@
-// One copy of each id. Before the append lane writes to a topic with `martlet.dedup.window.ms`, the pool takes out of the batches all records
-// whose `martlet-id` the log has got within the window. The batches keep their offsets and sequence numbers.
+// One copy of each id. Before the append lane writes to a topic with `martlet.dedup.window.ms`, the pool takes out of
+// the batches all records whose `martlet-id` the log has got within the window. The batches keep their offsets and
+// sequence numbers.
 //
-// Rule: a batch that has lost a record is acknowledged when the high watermark has passed it, and with it the first copy.
+// Rule: a batch that has lost a record is acknowledged when the high watermark has passed it, and with it the first
+// copy.
 
 package import Basics
 import Bytes
@@ -10,20 +12,22 @@ import Log
 import Records
 import Synchronization
 
-package final class IdRules: Sendable {
+package final class DeduplicationRules: Sendable {
     /// In milliseconds.
     let window: Int64
     let environment: Environment
     let time: @Sendable () -> Timestamp
 
     package init(window: Int64, environment: Environment, time: @escaping @Sendable () -> Timestamp) {
-        (self.window, self.environment, self.time) = (window, environment, time)
+        self.window = window
+        self.environment = environment
+        self.time = time
     }
 }
 
 extension Partition {
     /// Nil for a partition that stores all records.
-    package func setIdRules(_ rules: IdRules?) {
+    package func setIdRules(_ rules: DeduplicationRules?) {
         let hasChanged = ids.withLock { ids in
             guard rules?.window != ids.rules?.window else { return false }
             ids = (rules, nil)
@@ -33,39 +37,44 @@ extension Partition {
     }
 
     /// Appends what is left of `requests`. The caller has the lane.
-    func appendFirstCopies(_ requests: [AppendRequest], _ epoch: LeaderEpoch, _ rules: IdRules, on loop: any EventLoop) {
+    func appendDeduplicated(
+        _ requests: [AppendRequest], epoch: LeaderEpoch, rules: DeduplicationRules, on loop: any EventLoop
+    ) {
         let filter = ids.withLock { ids in
             if let known = ids.filter, known.epoch == epoch { return known }
-            let made = IdFilter(rules, epoch)
-            ids.filter = made
-            return made
+            let created = Deduplicator(rules, epoch: epoch)
+            ids.filter = created
+            return created
         }
         rules.environment.pool.run {
-            let turn = filter.filter(requests, self.log, self.traffic)
-            loop.post { self.finish(turn, reserved: requests.byteCount, epoch, on: loop) }
+            let result = filter.filter(requests, log: self.log, traffic: self.traffic)
+            loop.post { self.finish(result, reserved: requests.byteCount, epoch: epoch, on: loop) }
         }
     }
 
-    private func finish(_ turn: IdFilter.Turn, reserved: Int, _ epoch: LeaderEpoch, on loop: any EventLoop) {
+    private func finish(_ result: Deduplicator.FilterResult, reserved: Int, epoch: LeaderEpoch, on loop: any EventLoop)
+    {
         let leads = state.withLock { state in
-            if state.leader?.epoch == epoch { state.queue.insert(contentsOf: turn.later, at: 0) }
+            if state.leader?.epoch == epoch { state.queue.insert(contentsOf: result.later, at: 0) }
             return state.leader?.epoch == epoch
         }
-        let kept = turn.appended + turn.later
-        if turn.appended.contains(where: { $0.batch.header.recordCount == 0 }) { hasEmptyBatches.store(true, ordering: .relaxed) }
-        folder.returnSpace(max(0, reserved - (leads ? kept.byteCount : 0)))
-        for (request, error) in turn.rejected + (leads ? [] : kept.map { ($0, .notLeader) }) {
+        let kept = result.appended + result.later
+        if result.appended.contains(where: { $0.batch.header.recordCount == 0 }) {
+            hasEmptyBatches.store(true, ordering: .relaxed)
+        }
+        directory.returnSpace(max(0, reserved - (leads ? kept.byteCount : 0)))
+        for (request, error) in result.rejected + (leads ? [] : kept.map { ($0, .notLeader) }) {
             request.completion(.done(.rejected(error)))
         }
-        guard leads, !turn.appended.isEmpty else { return passLane(on: loop) }
-        appendWithinLimits(turn.appended, epoch, on: loop)
+        guard leads, !result.appended.isEmpty else { return passLane(on: loop) }
+        appendWithinLimits(result.appended, epoch: epoch, on: loop)
     }
 }
 
 /// Only the thread that works for the append lane calls.
-final class IdFilter: Sendable {
+final class Deduplicator: Sendable {
     /// What becomes of the requests of one use of the lane.
-    struct Turn: Sendable {
+    struct FilterResult: Sendable {
         var appended: [AppendRequest] = []
         var rejected: [(AppendRequest, AppendError)] = []
         /// They depend on what the log makes of the others.
@@ -79,51 +88,60 @@ final class IdFilter: Sendable {
     }
 
     let epoch: LeaderEpoch
-    private let rules: IdRules
+    private let rules: DeduplicationRules
     private let refused = RefusedBatches()
     /// With the time of the last turn, at which the batches have come that the index has not read.
     private let state: Mutex<(index: IdIndex, lastTurn: Timestamp?)>
 
-    init(_ rules: IdRules, _ epoch: LeaderEpoch) {
+    init(_ rules: DeduplicationRules, epoch: LeaderEpoch) {
         var random = RandomSourceGenerator(rules.environment.random)
-        (self.rules, self.epoch) = (rules, epoch)
+        self.rules = rules
+        self.epoch = epoch
         state = Mutex((IdIndex(window: rules.window, hash: SipHash(key: (random.next(), random.next()))), nil))
     }
 
-    func filter(_ requests: [AppendRequest], _ log: PartitionLog, _ traffic: TopicTraffic) -> Turn {
+    func filter(_ requests: [AppendRequest], log: PartitionLog, traffic: TopicTraffic) -> FilterResult {
         state.withLock { state in
             do throws(StorageError) {
                 try state.index.follow(log, arrival: state.lastTurn, now: rules.time())
             } catch {
-                return Turn(rejected: requests.map { ($0, .storage(error)) })
+                return FilterResult(rejected: requests.map { ($0, .storage(error)) })
             }
             let now = rules.time()
             traffic.forgot(ids: exchange(&state.index.lostCount, with: 0))
             state.lastTurn = now
-            var (turn, ids) = (Turn(), Set<SipHash.Digest>())
+            var result = FilterResult()
+            var ids = Set<SipHash.Digest>()
             for (number, request) in requests.enumerated() {
                 // A repeated batch is answered as the first one was.
-                let isRepeated = if case .duplicate = log.verdict(on: request.batch, from: request.origin) { true } else { false }
+                let isRepeated =
+                    if case .duplicate = log.verdict(on: request.batch, from: request.origin) { true } else { false }
                 let isPassed = isRepeated || request.batch.header.isControl
-                switch isPassed ? .append(request) : filter(request, state.index, &ids, now, traffic) {
-                case .append(let request): turn.appended.append(request)
-                case .reject(let error): turn.rejected.append((request, error))
-                case .later: turn.later = Array(requests[number...])
+                switch isPassed
+                    ? .append(request) : filter(request, index: state.index, earlier: &ids, now: now, traffic: traffic)
+                {
+                case .append(let request): result.appended.append(request)
+                case .reject(let error): result.rejected.append((request, error))
+                case .later: result.later = Array(requests[number...])
                 }
                 // The end of a transaction changes what its ids count for.
-                if request.batch.header.isControl { turn.later = Array(requests[(number + 1)...]) }
-                if !turn.later.isEmpty { break }
+                if request.batch.header.isControl { result.later = Array(requests[(number + 1)...]) }
+                if !result.later.isEmpty { break }
             }
-            return turn
+            return result
         }
     }
 
     /// `earlier` has the ids of the batches that this turn appends.
     private func filter(
-        _ request: AppendRequest, _ index: IdIndex, _ earlier: inout Set<SipHash.Digest>, _ now: Timestamp, _ traffic: TopicTraffic
+        _ request: AppendRequest, index: IdIndex, earlier: inout Set<SipHash.Digest>, now: Timestamp,
+        traffic: TopicTraffic
     ) -> Outcome {
         let header = request.batch.header
-        var (own, timed, isLater, isOpen) = (Set<SipHash.Digest>(), Set<Int>(), false, false)
+        var own = Set<SipHash.Digest>()
+        var timed = Set<Int>()
+        var isLater = false
+        var isOpen = false
         do throws(RecordError) {
             var number = -1
             let selection = try request.batch.selectRecords { record, _ in
@@ -131,12 +149,16 @@ final class IdFilter: Sendable {
                 guard let digest = index.digest(of: record) else { return true }
                 isLater = isLater || earlier.contains(digest)
                 let finding = index.find(digest, at: now)
-                if case .open(let owner) = finding, !header.isTransactional || owner != header.producerId { isOpen = true }
+                if case .open(let owner) = finding, !header.isTransactional || owner != header.producerId {
+                    isOpen = true
+                }
                 if index.needsTime(record, at: now) { timed.insert(number) }
                 return finding == .new && own.insert(digest).inserted
             }
             guard !isLater else { return .later }
-            guard !refused.isOvertaken(by: header, at: rules.environment.clock.now) else { return .reject(.idIsInTransaction) }
+            guard !refused.isOvertaken(by: header, at: rules.environment.clock.now) else {
+                return .reject(.idIsInTransaction)
+            }
             refused.record(header, isRefused: isOpen, at: rules.environment.clock.now)
             guard !isOpen else { return .reject(.idIsInTransaction) }
             earlier.formUnion(own)

@@ -11,10 +11,13 @@ extension Partition {
         try changeIfIdle(appendingOn: loop) { log throws(StorageError) in try log.rollActive() }
     }
 
-    /// Lets an empty replica without a role go on behind the records in the bucket, as `changeIfIdle` does. Without `beginning` it has none.
-    package func beginBehindBucket(_ beginning: LogBeginning?, appendingOn loop: any EventLoop) throws(StorageError) -> Bool {
+    /// Lets an empty replica without a role go on behind the records in the bucket, as `changeIfIdle` does. Without
+    /// `beginning` it has none.
+    package func beginBehindBucket(_ beginning: LogBeginning?, appendingOn loop: any EventLoop) throws(StorageError)
+        -> Bool
+    {
         try changeIfIdle(appendingOn: loop) { log throws(StorageError) in
-            guard log.isUnseen, leader == nil, follower == nil else { return }
+            guard log.needsBucketCheck, leader == nil, follower == nil else { return }
             if let beginning, beginning.offset > log.endOffset {
                 try log.restart(at: beginning)
                 raiseHighWatermark(to: beginning.offset)
@@ -24,10 +27,11 @@ extension Partition {
         }
     }
 
-    /// Runs `body`, which changes the end of the log. Returns false, and does nothing, if the lane is taken. Blocks, so only for the pool.
-    /// `loop` then writes the appends that were queued meanwhile. `body` may truncate the log only of a replica without a role.
+    /// Runs `body`, which changes the end of the log. Returns false, and does nothing, if the lane is taken. Blocks, so
+    /// only for the pool. `loop` then writes the appends that were queued meanwhile. `body` may truncate the log only
+    /// of a replica without a role.
     package func changeIfIdle(
-        appendingOn loop: any EventLoop, _ body: (PartitionLog) throws(StorageError) -> Void
+        appendingOn loop: any EventLoop, body: (PartitionLog) throws(StorageError) -> Void
     ) throws(StorageError) -> Bool {
         let isMine = state.withLock { state in
             guard !state.isWriting else { return false }

@@ -1,5 +1,5 @@
-// The last step of a folder move (KIP-113): the copy that has caught up replaces the log. It needs the append lane, so that nothing is appended
-// meanwhile.
+// The last step of a folder move (KIP-113): the copy that has caught up replaces the log. It needs the append lane, so
+// that nothing is appended meanwhile.
 
 import Basics
 package import Environment
@@ -7,19 +7,19 @@ package import Log
 import Synchronization
 
 extension Partition {
-    /// Runs `body` on `pool` with the lane taken, and `completion` inside `loop`. `body` moves the log, and returns the health of the new log
-    /// directory; nil if it has not moved the log.
+    /// Runs `body` on `pool` with the lane taken, and `completion` inside `loop`. `body` moves the log, and returns the
+    /// health of the new log directory; nil if it has not moved the log.
     package func move(
-        pool: any Pool, on loop: any EventLoop, _ body: @escaping @Sendable () throws(StorageError) -> FolderHealth?,
+        pool: any Pool, on loop: any EventLoop, body: @escaping @Sendable () throws(StorageError) -> DirectoryHealth?,
         completion: @escaping @Sendable (Result<Bool, StorageError>) -> Void
     ) {
         acquireLane { _ in
             pool.run {
                 let result: Result<Bool, StorageError>
                 do throws(StorageError) {
-                    let folder = try body()
-                    if let folder { self.location.withLock { $0 = folder } }
-                    result = .success(folder != nil)
+                    let directory = try body()
+                    if let directory { self.location.withLock { $0 = directory } }
+                    result = .success(directory != nil)
                 } catch {
                     result = .failure(error)
                 }
@@ -29,9 +29,9 @@ extension Partition {
         }
     }
 
-    /// Prepares `copy`, which is to replace this replica's log, to fetch the next records: truncates it where it diverges from the log, and
-    /// restarts it if the log has deleted the next records. Returns whether it changed the copy, whose checkpoints must be written then.
-    /// Blocks, so only for the pool.
+    /// Prepares `copy`, which is to replace this replica's log, to fetch the next records: truncates it where it
+    /// diverges from the log, and restarts it if the log has deleted the next records. Returns whether it changed the
+    /// copy, whose checkpoints must be written then. Blocks, so only for the pool.
     package func align(_ copy: PartitionLog) throws(StorageError) -> Bool {
         let end = copy.endOffset
         if end < log.localStartOffset || (end > log.endOffset && copy.localStartOffset >= log.endOffset) {

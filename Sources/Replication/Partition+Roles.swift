@@ -1,7 +1,7 @@
 // The roles of a replica: leader, follower, or neither while the partition has no leader.
 //
-// A role begins when the lane is free, so that the last appends of the earlier role come before it in the log, with the old epoch. A change that
-// waits for the lane is dropped if a later one has come.
+// A role begins when the lane is free, so that the last appends of the earlier role come before it in the log, with the
+// old epoch. A change that waits for the lane is dropped if a later one has come.
 
 package import Basics
 package import Environment
@@ -9,10 +9,10 @@ import Log
 import Synchronization
 
 extension Partition {
-    /// Makes this replica the leader in `epoch`, or applies a new state of the partition in the same epoch. If the role must wait for the lane,
-    /// `late` is called after it has begun.
+    /// Makes this replica the leader in `epoch`, or applies a new state of the partition in the same epoch. If the role
+    /// must wait for the lane, `late` is called after it has begun.
     package func lead(
-        as localId: NodeId, epoch: LeaderEpoch, _ image: LeaderState, minimumInSync: Int, at now: Instant,
+        as localId: NodeId, epoch: LeaderEpoch, image: LeaderState, minimumInSync: Int, at now: Instant,
         on loop: any EventLoop, late: @escaping @Sendable () -> Void = {}
     ) {
         enum Next { case update(Offset), begin(UInt64) }
@@ -46,7 +46,7 @@ extension Partition {
 
     private func beginLeading(
         _ number: UInt64, at now: Instant, on loop: any EventLoop,
-        _ make: @escaping @Sendable (_ start: Offset, _ counted: Offset, _ committed: Offset) -> PartitionLeader
+        make: @escaping @Sendable (_ start: Offset, _ counted: Offset, _ committed: Offset) -> PartitionLeader
     ) {
         defer { releaseLane(on: loop) }
         let policy = state.withLock { $0.roleNumber == number ? $0.syncPolicy : nil }
@@ -62,7 +62,8 @@ extension Partition {
         let begins = state.withLock { state in
             guard state.roleNumber == number else { return false }
             precondition(
-                state.isWriting && state.follower == nil, "a replica begins to lead with the lane, and not while it follows")
+                state.isWriting && state.follower == nil,
+                "a replica begins to lead with the lane, and not while it follows")
             state.leader = leader
             return true
         }
@@ -81,7 +82,7 @@ extension Partition {
             return state.roleNumber
         }
         guard let number else { return }
-        standDown()
+        stepDown()
         acquireLane { _ in
             defer { self.releaseLane(on: loop) }
             guard self.state.withLock({ $0.roleNumber == number }) else { return }
@@ -89,7 +90,8 @@ extension Partition {
             self.state.withLock { state in
                 guard state.roleNumber == number else { return }
                 precondition(
-                    state.isWriting && state.leader == nil, "a replica begins to follow with the lane, and not while it leads")
+                    state.isWriting && state.leader == nil,
+                    "a replica begins to follow with the lane, and not while it leads")
                 state.follower = follower
             }
         }
@@ -98,10 +100,10 @@ extension Partition {
     /// Ends the role: the replica neither leads nor follows.
     package func resign() {
         state.withLock { $0.roleNumber += 1 }
-        standDown()
+        stepDown()
     }
 
-    private func standDown() {
+    private func stepDown() {
         let (waiting, watchers, unwritten) = state.withLock { state in
             let unwritten = state.queue.byteCount
             let completions =
@@ -116,7 +118,7 @@ extension Partition {
             state.watchers = []
             return (completions, watchers, unwritten)
         }
-        folder.returnSpace(unwritten)
+        directory.returnSpace(unwritten)
         ids.withLock { $0.filter = nil }
         for completion in waiting { completion(.done(.rejected(.notLeader))) }
         for watcher in watchers { watcher.notify() }
@@ -134,8 +136,8 @@ extension Partition {
 
     // MARK: The lane
 
-    /// Takes the lane and runs `body`: now if the lane is free, or later on the thread that releases it. `releaseLane` must be called after
-    /// `body`.
+    /// Takes the lane and runs `body`: now if the lane is free, or later on the thread that releases it. `releaseLane`
+    /// must be called after `body`.
     func acquireLane(_ body: @escaping @Sendable (_ isLate: Bool) -> Void) {
         let isMine = state.withLock { state in
             guard !state.isWriting else {

@@ -1,4 +1,5 @@
-// Produce responses that wait for a sync. The lane is free meanwhile; records that are appended during a sync share the next one.
+// Produce responses that wait for a sync. The lane is free meanwhile; records that are appended during a sync share the
+// next one.
 //
 // Invariant: every function that parks requests until a sync calls `onSyncDue` afterwards, so that none waits forever.
 
@@ -18,11 +19,12 @@ extension Partition {
     /// To be called before the replica gets its first role, and when the topic's configuration changes.
     package func setSyncPolicy(_ policy: SyncPolicy) { state.withLock { $0.syncPolicy = policy } }
 
-    /// When the oldest unsynced record was to be synced; nil if the policy asks for no sync, or if all records are synced.
+    /// When the oldest unsynced record was to be synced; nil if the policy asks for no sync, or if all records are
+    /// synced.
     package var syncDueAt: Instant? {
         let policy = state.withLock { $0.syncPolicy }
-        guard policy.isStrict || policy.ageMax != nil, let since = log.unsyncedSince else { return nil }
-        return since + (policy.isStrict ? .zero : policy.ageMax ?? .zero)
+        guard policy.isStrict || policy.maxAge != nil, let since = log.unsyncedSince else { return nil }
+        return since + (policy.isStrict ? .zero : policy.maxAge ?? .zero)
     }
 
     /// The end of the records that count as written on this replica.
@@ -33,7 +35,7 @@ extension Partition {
     /// Schedules a sync for the time when the published records reach the greatest age of the policy.
     func syncLater(on loop: any EventLoop) {
         let age = state.withLock { state -> Duration? in
-            guard let age = state.syncPolicy.ageMax, !state.hasSyncTimer else { return nil }
+            guard let age = state.syncPolicy.maxAge, !state.hasSyncTimer else { return nil }
             state.hasSyncTimer = true
             return age
         }
@@ -47,7 +49,8 @@ extension Partition {
     /// Completes the requests whose records are below `end`, since these are synced.
     package func completeSynced(upTo end: Offset) {
         let (released, committed) = state.withLock { state -> ([Unsynced], Offset?) in
-            // The log may have been truncated since the sync. Other records may have the offsets, and they are not synced.
+            // The log may have been truncated since the sync. Other records may have the offsets, and they are not
+            // synced.
             let end = min(end, log.recoveryPoint)
             state.leader?.raiseLocalEnd(to: end)
             let count = state.unsynced.prefix { $0.end <= end }.count
@@ -59,7 +62,8 @@ extension Partition {
         if let committed { raiseHighWatermark(to: committed) }
     }
 
-    /// Rejects the requests that wait for a sync, since it failed. Their records stay in the log, and a later sync may cover them.
+    /// Rejects the requests that wait for a sync, since it failed. Their records stay in the log, and a later sync may
+    /// cover them.
     package func rejectUnsynced(_ error: StorageError) {
         let waiting = state.withLock { state in
             let waiting = state.unsynced.map(\.completion) + state.unacknowledged.map(\.completion)

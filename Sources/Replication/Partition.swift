@@ -1,8 +1,9 @@
 // A replica of a partition on this node: its log, its role, the requests that wait for it, and its append lane.
 //
-// Threads: one `Mutex` guards the state. It is never held during I/O. The append lane allows one writer at a time. An append joins the
-// queue of the lane. The event loop that finds the lane free writes all queued batches with one gathered write, without the lock, and
-// publishes the new log end offset, or removes what a failed write left. Reads never wait for a write.
+// Threads: one `Mutex` guards the state. It is never held during I/O. The append lane allows one writer at a time. An
+// append joins the queue of the lane. The event loop that finds the lane free writes all queued batches with one
+// gathered write, without the lock, and publishes the new log end offset, or removes what a failed write left. Reads
+// never wait for a write.
 
 package import Basics
 package import Log
@@ -15,8 +16,8 @@ package final class Partition: Sendable {
     package let topicId: Uuid
     package let log: PartitionLog
     /// The health of the log directory that has the log. A folder move changes it.
-    package var folder: FolderHealth { location.withLock { $0 } }
-    let location: Mutex<FolderHealth>
+    package var directory: DirectoryHealth { location.withLock { $0 } }
+    let location: Mutex<DirectoryHealth>
     /// The counts of the topic.
     package let traffic: TopicTraffic
 
@@ -26,7 +27,7 @@ package final class Partition: Sendable {
     let onSyncDue: @Sendable (Partition) -> Void
     let state: Mutex<State>
     /// The first append of a leader epoch makes the filter. No other lock is taken inside this one.
-    let ids = Mutex<(rules: IdRules?, filter: IdFilter?)>((nil, nil))
+    let ids = Mutex<(rules: DeduplicationRules?, filter: Deduplicator?)>((nil, nil))
     /// The high watermark, for reads without a lock. At least the log start offset, and at most the log end offset.
     let committedEnd: Atomic<Int64>
     /// `ttlHeadersEnd`. Only the thread that has the append lane changes it, before the records are published.
@@ -45,7 +46,8 @@ package final class Partition: Sendable {
         var queue: [AppendRequest] = []
         /// The lane is taken, by appends or by another user.
         var isWriting = false
-        /// Other users of the lane, such as truncations, in order. They come before the queue. Empty unless `isWriting`.
+        /// Other users of the lane, such as truncations, in order. They come before the queue. Empty unless
+        /// `isWriting`.
         var laneWaiters: [@Sendable () -> Void] = []
         /// Appended requests that wait for their records to be committed, in the order of their offsets.
         var unacknowledged: [Unacknowledged] = []
@@ -75,7 +77,7 @@ package final class Partition: Sendable {
     let awaitedRetries = RefusedBatches()
 
     package init(
-        id: TopicPartition, topicId: Uuid, log: PartitionLog, folder: FolderHealth, highWatermark: Offset,
+        id: TopicPartition, topicId: Uuid, log: PartitionLog, directory: DirectoryHealth, highWatermark: Offset,
         traffic: TopicTraffic = TopicTraffic(), spacePriority: SpacePriority = .producer,
         onRoll: @escaping @Sendable (PartitionLog) -> Void, onSyncDue: @escaping @Sendable (Partition) -> Void
     ) {
@@ -86,9 +88,10 @@ package final class Partition: Sendable {
         self.spacePriority = spacePriority
         self.topicId = topicId
         self.log = log
-        location = Mutex(folder)
+        location = Mutex(directory)
         state = Mutex(State())
-        // Only committed records are deleted, so the first one here is committed even if the checkpoint is older or lost.
+        // Only committed records are deleted, so the first one here is committed even if the checkpoint is older or
+        // lost.
         let committed = max(log.localStartOffset, min(highWatermark, log.endOffset))
         committedEnd = Atomic(committed.rawValue)
         log.dropCommittedTransactions(below: committed)
@@ -124,8 +127,8 @@ package final class Partition: Sendable {
         let id: UInt64
     }
 
-    /// Calls `notify` once, on any thread, when the high watermark rises above `offset`. Returns nil, and does not call it, if it is
-    /// above already.
+    /// Calls `notify` once, on any thread, when the high watermark rises above `offset`. Returns nil, and does not call
+    /// it, if it is above already.
     package func watch(above offset: Offset, notify: @escaping @Sendable () -> Void) -> WatchToken? {
         state.withLock { state in
             guard highWatermark <= offset else { return nil }

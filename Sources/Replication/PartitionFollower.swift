@@ -1,8 +1,8 @@
 // Truncation of a follower's log that diverges from its leader's.
 //
-// Rule: leader epochs decide where a log is truncated, never the high watermark, which lags (KIP-101). If a follower's log diverges, the
-// leader's fetch response has the greatest epoch that both may have, and its end offset in the leader's log. The follower truncates, and
-// fetches again, until the logs match (KIP-279, KIP-595).
+// Rule: leader epochs decide where a log is truncated, never the high watermark, which lags (KIP-101). If a follower's
+// log diverges, the leader's fetch response has the greatest epoch that both may have, and its end offset in the
+// leader's log. The follower truncates, and fetches again, until the logs match (KIP-279, KIP-595).
 
 package import Basics
 package import Log
@@ -17,8 +17,8 @@ package struct PartitionFollower: Hashable, Sendable {
         self.epoch = epoch
     }
 
-    /// Returns the offset to which a log that ends at `end` is truncated. `diverging` is the epoch in the leader's response, with its end offset in
-    /// the leader's log.
+    /// Returns the offset to which a log that ends at `end` is truncated. `diverging` is the epoch in the leader's
+    /// response, with its end offset in the leader's log.
     package static func truncationOffset(
         _ epochs: LeaderEpochs, end: Offset, diverging: (epoch: LeaderEpoch, end: Offset)
     ) -> Offset {

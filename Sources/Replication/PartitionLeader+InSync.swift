@@ -1,8 +1,8 @@
-// Changes of the in-sync replicas: the leader proposes one, the controller commits or rejects it, and the leader learns the result from the
-// response or from the metadata image (KIP-497).
+// Changes of the in-sync replicas: the leader proposes one, the controller commits or rejects it, and the leader learns
+// the result from the response or from the metadata image (KIP-497).
 //
-// One proposal is in flight at a time. The partition epoch rises with every change of the partition, so the leader ignores a state whose epoch
-// is not higher than its own.
+// One proposal is in flight at a time. The partition epoch rises with every change of the partition, so the leader
+// ignores a state whose epoch is not higher than its own.
 
 package import Basics
 
@@ -59,8 +59,8 @@ package enum InSyncStep: Hashable, Sendable {
 }
 
 extension PartitionLeader {
-    /// Whether a follower may join the ISR. Its log must reach the high watermark and the start of this epoch, below which it may diverge
-    /// (KIP-320), and its broker must be eligible (KIP-841, KIP-903).
+    /// Whether a follower may join the ISR. Its log must reach the high watermark and the start of this epoch, below
+    /// which it may diverge (KIP-320), and its broker must be eligible (KIP-841, KIP-903).
     func mayJoin(_ follower: FollowerProgress) -> Bool {
         !isInMaximalInSyncSet(follower.id) && hasEnough(follower)
     }
@@ -70,24 +70,24 @@ extension PartitionLeader {
         return end >= highWatermark && end >= epochStart
     }
 
-    /// Returns the next proposal, unless one is in flight: the removal of lagging followers, or else the addition of those that may join.
-    /// `eligible` has the broker epochs of the brokers that may be in sync.
+    /// Returns the next proposal, unless one is in flight: the removal of lagging followers, or else the addition of
+    /// those that may join. `eligible` has the broker epochs of the brokers that may be in sync.
     package mutating func proposal(
-        logEnd: Offset, at now: Instant, lagMax: Duration, eligible: [NodeId: Int64]
+        logEnd: Offset, at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]
     ) -> InSyncProposal? {
         for index in followers.indices {
             let registered = eligible[followers[index].id]
             let known = followers[index].brokerEpoch
             followers[index].isEligible = registered != nil && (known < 0 || known == registered)
-            updateJoining(at: index, logEnd: logEnd, now: now, lagMax: lagMax)
+            updateJoining(at: index, logEnd: logEnd, now: now, maxLag: maxLag)
         }
         defer { advanceHighWatermark() }
         guard pending == nil else { return nil }
-        let lagging = followers.filter { !$0.isCaughtUp(leaderEnd: logEnd, at: now, lagMax: lagMax) }.map(\.id)
+        let lagging = followers.filter { !$0.isCaughtUp(leaderEnd: logEnd, at: now, maxLag: maxLag) }.map(\.id)
         // A proposal from before the lag began is not in flight any more.
         proposed.removeAll { lagging.contains($0) }
         let members = inSync.filter { !lagging.contains($0) }
-        if members != inSync { return propose(members, eligible) }
+        if members != inSync { return propose(members, eligible: eligible) }
         return join(eligible)
     }
 
@@ -96,13 +96,15 @@ extension PartitionLeader {
         guard pending == nil else { return nil }
         let joining = followers.filter { mayJoin($0) || (proposed.contains($0.id) && hasEnough($0)) }.map(\.id)
         guard !joining.isEmpty || isRecovering else { return nil }
-        return propose(inSync + joining, eligible)
+        return propose(inSync + joining, eligible: eligible)
     }
 
-    private mutating func propose(_ members: [NodeId], _ eligible: [NodeId: Int64]) -> InSyncProposal {
+    private mutating func propose(_ members: [NodeId], eligible: [NodeId: Int64]) -> InSyncProposal {
         precondition(pending == nil, "one proposal is in flight at a time")
         for id in members where !isInMaximalInSyncSet(id) { proposed.append(id) }
-        for index in followers.indices where isInMaximalInSyncSet(followers[index].id) { followers[index].isJoining = false }
+        for index in followers.indices where isInMaximalInSyncSet(followers[index].id) {
+            followers[index].isJoining = false
+        }
         let proposal = InSyncProposal(
             leaderEpoch: epoch, partitionEpoch: partitionEpoch,
             members: members.map { id in
@@ -123,7 +125,8 @@ extension PartitionLeader {
             clearProposal()
             if decision.partitionEpoch > partitionEpoch {
                 let gone = Set(inSync + leaving).subtracting(decision.inSync).sorted()
-                applyPartitionState(decision.partitionEpoch, decision.inSync, decision.isRecovering)
+                applyPartitionState(
+                    decision.partitionEpoch, inSync: decision.inSync, isRecovering: decision.isRecovering)
                 leaving = gone
             }
             advanceHighWatermark()
@@ -148,7 +151,7 @@ extension PartitionLeader {
             followers.append(FollowerProgress(id, isInSync: state.inSync.contains(id), at: now))
         }
         followers.removeAll { !state.replicas.contains($0.id) }
-        applyPartitionState(state.partitionEpoch, state.inSync, state.isRecovering)
+        applyPartitionState(state.partitionEpoch, inSync: state.inSync, isRecovering: state.isRecovering)
         advanceHighWatermark()
     }
 
@@ -159,8 +162,9 @@ extension PartitionLeader {
     }
 
     /// Applies a new partition epoch. The controller rejects all proposals with an older one.
-    private mutating func applyPartitionState(_ partitionEpoch: Int32, _ inSync: [NodeId], _ isRecovering: Bool) {
-        for index in followers.indices where inSync.contains(followers[index].id) && !self.inSync.contains(followers[index].id) {
+    private mutating func applyPartitionState(_ partitionEpoch: Int32, inSync: [NodeId], isRecovering: Bool) {
+        for index in followers.indices
+        where inSync.contains(followers[index].id) && !self.inSync.contains(followers[index].id) {
             followers[index].recordJoin()
         }
         self.partitionEpoch = partitionEpoch
@@ -172,7 +176,8 @@ extension PartitionLeader {
 }
 
 extension PartitionLeader {
-    /// The in-sync followers that have the record at `offset`, or end there. Those with the greatest log end offset come first (KIP-392).
+    /// The in-sync followers that have the record at `offset`, or end there. Those with the greatest log end offset
+    /// come first (KIP-392).
     package func followersHolding(_ offset: Offset) -> [NodeId] {
         followers.filter { follower in
             guard inSync.contains(follower.id), let end = follower.end else { return false }

@@ -1,9 +1,10 @@
-// The state of a partition's leader: the progress of its followers, the in-sync replicas, and the high watermark. A plain value.
+// The state of a partition's leader: the progress of its followers, the in-sync replicas, and the high watermark. A
+// plain value.
 //
-// The high watermark is the least log end offset of the maximal ISR: the in-sync replicas and all whose addition is proposed, since the
-// controller may have committed it already (KIP-497, KIP-966). A removal counts after the metadata image has it. The high watermark never
-// falls within an epoch. It does not rise while fewer than `min.insync.replicas` replicas are in sync, nor before all in-sync replicas have
-// fetched in this epoch (KIP-320).
+// The high watermark is the least log end offset of the maximal ISR: the in-sync replicas and all whose addition is
+// proposed, since the controller may have committed it already (KIP-497, KIP-966). A removal counts after the metadata
+// image has it. The high watermark never falls within an epoch. It does not rise while fewer than `min.insync.replicas`
+// replicas are in sync, nor before all in-sync replicas have fetched in this epoch (KIP-320).
 
 package import Basics
 
@@ -18,12 +19,13 @@ package struct PartitionLeader: Hashable, Sendable {
     }
     /// The in-sync replicas in the metadata, with this node.
     package internal(set) var inSync: [NodeId]
-    /// The leader was elected by an unclean election, and the controller has not recorded yet that it has recovered (KIP-704).
+    /// The leader was elected by an unclean election, and the controller has not recorded yet that it has recovered
+    /// (KIP-704).
     package internal(set) var isRecovering: Bool
     /// Replicas whose addition to the ISR was proposed. The controller may have committed it.
     package internal(set) var proposed: [NodeId] = []
-    /// Replicas that the controller has removed from the ISR in a response, but the metadata image has not. The controller may know a greater
-    /// `min.insync.replicas`, and count them as eligible leaders (KIP-966).
+    /// Replicas that the controller has removed from the ISR in a response, but the metadata image has not. The
+    /// controller may know a greater `min.insync.replicas`, and count them as eligible leaders (KIP-966).
     package internal(set) var leaving: [NodeId] = []
     /// The proposal in flight. There is one at a time.
     var pending: InSyncProposal?
@@ -84,20 +86,20 @@ package struct PartitionLeader: Hashable, Sendable {
         case stale
     }
 
-    /// Records a follower's fetch in this epoch. The follower's log does not diverge from this one. `logEnd` is the log end offset here,
-    /// `lagMax` is `replica.lag.time.max.ms`.
+    /// Records a follower's fetch in this epoch. The follower's log does not diverge from this one. `logEnd` is the log
+    /// end offset here, `maxLag` is `replica.lag.time.max.ms`.
     package mutating func recordFetch(
-        _ fetch: ReplicaFetch, logEnd: Offset, at now: Instant, lagMax: Duration
+        _ fetch: ReplicaFetch, logEnd: Offset, at now: Instant, maxLag: Duration
     ) -> FetchVerdict {
         guard let index = followers.firstIndex(where: { $0.id == fetch.replica }) else { return .unknownReplica }
         guard followers[index].recordFetch(fetch, leaderEnd: logEnd, at: now) else { return .stale }
-        updateJoining(at: index, logEnd: logEnd, now: now, lagMax: lagMax)
+        updateJoining(at: index, logEnd: logEnd, now: now, maxLag: maxLag)
         advanceHighWatermark()
         return pending == nil && mayJoin(followers[index]) ? .mayJoin : .recorded
     }
 
-    /// The low watermark: the least log start offset of this replica and the live followers (KIP-107). It is -1 until all of them have fetched in
-    /// this epoch.
+    /// The low watermark: the least log start offset of this replica and the live followers (KIP-107). It is -1 until
+    /// all of them have fetched in this epoch.
     package func lowWatermark(localStart: Offset, isLive: (NodeId) -> Bool) -> Offset {
         followers.reduce(localStart) { least, follower in isLive(follower.id) ? min(least, follower.start) : least }
     }
@@ -108,17 +110,17 @@ package struct PartitionLeader: Hashable, Sendable {
     }
 
     /// Updates `isJoining` of a follower.
-    mutating func updateJoining(at index: Int, logEnd: Offset, now: Instant, lagMax: Duration) {
+    mutating func updateJoining(at index: Int, logEnd: Offset, now: Instant, maxLag: Duration) {
         let follower = followers[index]
         followers[index].isJoining =
             follower.isEligible && !isInMaximalInSyncSet(follower.id)
-            && follower.isCaughtUp(leaderEnd: logEnd, at: now, lagMax: lagMax)
+            && follower.isCaughtUp(leaderEnd: logEnd, at: now, maxLag: maxLag)
     }
 
     // MARK: The high watermark
 
-    /// Raises the high watermark to the least log end offset of the maximal ISR and of the joining followers. Without the latter, a follower
-    /// that is always slightly behind would never reach the high watermark, and could not join.
+    /// Raises the high watermark to the least log end offset of the maximal ISR and of the joining followers. Without
+    /// the latter, a follower that is always slightly behind would never reach the high watermark, and could not join.
     mutating func advanceHighWatermark() {
         guard hasEnoughInSync, var least = leastEnd(of: inSync), let joining = leastEnd(of: proposed),
             let left = leastEnd(of: leaving)

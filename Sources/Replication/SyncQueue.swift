@@ -1,5 +1,6 @@
-// Group commit: the queue of partitions in one log directory that wait for a sync. One round at a time syncs all queued partitions; those that are
-// added meanwhile wait for the next. Many partitions share one sync of the whole disk, a few are synced one by one.
+// Group commit: the queue of partitions in one log directory that wait for a sync. One round at a time syncs all queued
+// partitions; those that are added meanwhile wait for the next. Many partitions share one sync of the whole disk, a few
+// are synced one by one.
 
 package import Basics
 package import Environment
@@ -80,7 +81,7 @@ package final class SyncQueue: Sendable {
                 }
             }
         }
-        if begun.count >= LogFolder.sharedSyncMin, let disk { return sync(begun, disk) }
+        if begun.count >= LogDirectory.minSharedSync, let disk { return sync(begun, disk: disk) }
         for (partition, mark) in begun {
             attempt(partition) { () throws(StorageError) in
                 try timed { () throws(StorageError) in
@@ -90,7 +91,7 @@ package final class SyncQueue: Sendable {
         }
     }
 
-    private func sync(_ begun: [(partition: Partition, mark: PartitionLog.SyncMark)], _ disk: any Disk) {
+    private func sync(_ begun: [(partition: Partition, mark: PartitionLog.SyncMark)], disk: any Disk) {
         do throws(FileError) {
             try timed { () throws(FileError) in try disk.sync() }
             for (partition, mark) in begun {
@@ -101,7 +102,7 @@ package final class SyncQueue: Sendable {
         }
     }
 
-    private func attempt(_ partition: Partition, _ body: () throws(StorageError) -> Void) {
+    private func attempt(_ partition: Partition, body: () throws(StorageError) -> Void) {
         do throws(StorageError) {
             try body()
         } catch {

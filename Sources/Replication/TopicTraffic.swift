@@ -1,5 +1,5 @@
-// What clients write to and read from the topics of a node. Names come from clients, so the number of topics with counts of their own
-// has a limit.
+// What clients write to and read from the topics of a node. Names come from clients, so the number of topics with
+// counts of their own has a limit.
 
 import Synchronization
 
@@ -12,7 +12,7 @@ package final class TopicTraffic: Sendable {
     private let failedAppends = Atomic(0)
     private let fetches = Atomic(0)
     private let failedFetches = Atomic(0)
-    private let droppedCopies = Atomic(0)
+    private let droppedDuplicates = Atomic(0)
     private let forgottenIds = Atomic(0)
 
     package init() {}
@@ -27,16 +27,18 @@ package final class TopicTraffic: Sendable {
         package var fetches: Int
         package var failedFetches: Int
         /// Records that were not stored since their ids were known, and ids that were forgotten within their window.
-        package var droppedCopies: Int
+        package var droppedDuplicates: Int
         package var forgottenIds: Int
     }
 
     package var counts: Counts {
         Counts(
-            receivedBytes: receivedBytes.load(ordering: .relaxed), receivedRecords: receivedRecords.load(ordering: .relaxed),
+            receivedBytes: receivedBytes.load(ordering: .relaxed),
+            receivedRecords: receivedRecords.load(ordering: .relaxed),
             sentBytes: sentBytes.load(ordering: .relaxed), appends: appends.load(ordering: .relaxed),
             failedAppends: failedAppends.load(ordering: .relaxed), fetches: fetches.load(ordering: .relaxed),
-            failedFetches: failedFetches.load(ordering: .relaxed), droppedCopies: droppedCopies.load(ordering: .relaxed),
+            failedFetches: failedFetches.load(ordering: .relaxed),
+            droppedDuplicates: droppedDuplicates.load(ordering: .relaxed),
             forgottenIds: forgottenIds.load(ordering: .relaxed))
     }
 
@@ -46,7 +48,7 @@ package final class TopicTraffic: Sendable {
         receivedRecords.add(records, ordering: .relaxed)
     }
 
-    func dropped(copies count: Int) { droppedCopies.add(count, ordering: .relaxed) }
+    func dropped(copies count: Int) { droppedDuplicates.add(count, ordering: .relaxed) }
 
     func forgot(ids count: Int) { forgottenIds.add(count, ordering: .relaxed) }
 
@@ -64,7 +66,7 @@ package final class TopicTraffic: Sendable {
 /// The traffic of all topics of a node. The counts of a topic stay when it is deleted, so that no sum falls.
 package final class TrafficTable: Sendable {
     /// Topics that come later share one count.
-    private static let topicsMax = 1000
+    private static let maxTopics = 1000
     private static let others = "other"
 
     private let topics = Mutex<[String: TopicTraffic]>([:])
@@ -73,11 +75,11 @@ package final class TrafficTable: Sendable {
 
     package func traffic(of topic: String) -> TopicTraffic {
         topics.withLock { topics in
-            let name = topics[topic] != nil || topics.count < TrafficTable.topicsMax ? topic : TrafficTable.others
+            let name = topics[topic] != nil || topics.count < TrafficTable.maxTopics ? topic : TrafficTable.others
             if let known = topics[name] { return known }
-            let made = TopicTraffic()
-            topics[name] = made
-            return made
+            let created = TopicTraffic()
+            topics[name] = created
+            return created
         }
     }
 

@@ -1,11 +1,13 @@
-// Where the key for the bucket comes from. With `martlet.remote.credentials=auto` the first of these that is there counts:
+// Where the key for the bucket comes from. With `martlet.remote.credentials=auto` the first of these that is there
+// counts:
 //
 //     rsm.config.storage.aws.access.key.id and .secret.access.key
 //     AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN
 //     AWS_WEB_IDENTITY_TOKEN_FILE with AWS_ROLE_ARN
 //     the section AWS_PROFILE of AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials
 //
-// The role of a container or of an instance is asked for only if the setting names it: a silent fall back to it hides mistakes.
+// The role of a container or of an instance is asked for only if the setting names it: a silent fall back to it hides
+// mistakes.
 
 import Basics
 import Bytes
@@ -27,7 +29,9 @@ final class Credentials: Sendable {
     private struct State {
         var result: Result<AccessKey, BucketError>?
         var source = ""
-        var (readAt, renewAt, endsAt) = (Instant(nanoseconds: .min), Instant(nanoseconds: .min), Instant.distantFuture)
+        var readAt = Instant(nanoseconds: .min)
+        var renewAt = Instant(nanoseconds: .min)
+        var endsAt = Instant.distantFuture
     }
 
     /// A file may change, and a failure end.
@@ -42,8 +46,11 @@ final class Credentials: Sendable {
     /// Held while a thread asks the source, which can take as long as its timeout.
     private let renewal = Mutex(())
 
-    init(_ node: NodeConfiguration, _ settings: S3Settings, _ clock: any Clock, _ logger: Logger) {
-        (self.node, self.settings, self.clock, self.logger) = (node, settings, clock, logger)
+    init(_ node: NodeConfiguration, settings: S3Settings, clock: any Clock, logger: Logger) {
+        self.node = node
+        self.settings = settings
+        self.clock = clock
+        self.logger = logger
     }
 
     /// One thread renews the key. The others continue with the current key while it is valid, and wait otherwise.
@@ -58,7 +65,7 @@ final class Credentials: Sendable {
     }
 
     /// The store has refused the key, so its source is read again soon.
-    func doubt() { state.withLock { $0.renewAt = min($0.renewAt, $0.readAt + Credentials.retryInterval) } }
+    func invalidate() { state.withLock { $0.renewAt = min($0.renewAt, $0.readAt + Credentials.retryInterval) } }
 
     private func renewIfDue() -> Result<AccessKey, BucketError> {
         if let known = state.withLock({ clock.now < $0.renewAt ? $0.result : nil }) { return known }
@@ -68,12 +75,14 @@ final class Credentials: Sendable {
 
     private func record(_ found: Result<Found, BucketError>, in state: inout State) -> Result<AccessKey, BucketError> {
         let now = clock.now
-        (state.readAt, state.renewAt) = (now, now + Credentials.retryInterval)
+        state.readAt = now
+        state.renewAt = now + Credentials.retryInterval
         if case .success(let found) = found {
-            state.renewAt = now + max(found.lifetime.map { $0 * 3 / 4 } ?? Credentials.rereadInterval, Credentials.retryInterval)
+            state.renewAt =
+                now + max(found.lifetime.map { $0 * 3 / 4 } ?? Credentials.rereadInterval, Credentials.retryInterval)
             state.endsAt = found.lifetime.map { now + $0 } ?? now + Credentials.rereadInterval
             if exchange(&state.source, with: found.source) != found.source {
-                logger.info("bucket", "found a key", [("source", found.source)])
+                logger.info("bucket", message: "found a key", fields: [("source", found.source)])
             }
         } else if case .success(let former) = state.result, now < state.endsAt {
             return .success(former)
@@ -90,22 +99,23 @@ final class Credentials: Sendable {
         }
         if let id = node["rsm.config.storage.aws.access.key.id"], !id.isEmpty {
             return Found(
-                key: AccessKey(id: id, secret: node["rsm.config.storage.aws.secret.access.key"] ?? ""), source: "the configuration")
+                key: AccessKey(id: id, secret: node["rsm.config.storage.aws.secret.access.key"] ?? ""),
+                source: "the configuration")
         }
         if let id = settings["AWS_ACCESS_KEY_ID"] {
             guard let secret = settings["AWS_SECRET_ACCESS_KEY"] else {
-                throw BucketError(.noCredentials, "AWS_ACCESS_KEY_ID is set, and AWS_SECRET_ACCESS_KEY is not")
+                throw BucketError(.noCredentials, detail: "AWS_ACCESS_KEY_ID is set, and AWS_SECRET_ACCESS_KEY is not")
             }
-            return Found(key: AccessKey(id: id, secret: secret, token: settings["AWS_SESSION_TOKEN"]), source: "the environment")
+            return Found(
+                key: AccessKey(id: id, secret: secret, token: settings["AWS_SESSION_TOKEN"]), source: "the environment")
         }
         if let path = settings["AWS_WEB_IDENTITY_TOKEN_FILE"] { return try ofWebIdentity(path) }
-        let (path, profile) = (
-            settings["AWS_SHARED_CREDENTIALS_FILE"] ?? (settings["HOME"] ?? "") + "/.aws/credentials",
-            settings["AWS_PROFILE"] ?? "default"
-        )
+        let path = settings["AWS_SHARED_CREDENTIALS_FILE"] ?? (settings["HOME"] ?? "") + "/.aws/credentials"
+        let profile = settings["AWS_PROFILE"] ?? "default"
         guard let key = AccessKey(profile: profile, in: try text(of: path)) else {
             throw BucketError(
-                .noCredentials, "\(path) has no section [\(profile)] with aws_access_key_id and aws_secret_access_key")
+                .noCredentials,
+                detail: "\(path) has no section [\(profile)] with aws_access_key_id and aws_secret_access_key")
         }
         return Found(key: key, source: "[\(profile)] of \(path)")
     }
@@ -113,12 +123,13 @@ final class Credentials: Sendable {
     private func text(of path: String) throws(BucketError) -> String {
         do {
             guard let content = try InputFile.contents(of: path, limit: 1 << 20) else {
-                throw BucketError(.noCredentials, "it is larger than 1 MiB")
+                throw BucketError(.noCredentials, detail: "it is larger than 1 MiB")
             }
             return try decodeText(content.array)
         } catch {
             throw BucketError(
-                .noCredentials, error is FileError ? "\(error)" : "\(path): \((error as? BucketError)?.detail ?? "\(error)")")
+                .noCredentials,
+                detail: error is FileError ? "\(error)" : "\(path): \((error as? BucketError)?.detail ?? "\(error)")")
         }
     }
 
@@ -131,7 +142,8 @@ final class Credentials: Sendable {
         guard let address = settings["AWS_ENDPOINT_URL_STS"] ?? settings["AWS_ENDPOINT_URL"] ?? amazon else {
             throw BucketError(
                 .noCredentials,
-                "the store has a custom endpoint, so set AWS_ENDPOINT_URL_STS to the service that may receive the web identity token"
+                detail:
+                    "the store has a custom endpoint, so set AWS_ENDPOINT_URL_STS to the service that may receive the web identity token"
             )
         }
         let form = [
@@ -140,25 +152,28 @@ final class Credentials: Sendable {
             ("RoleArn", settings["AWS_ROLE_ARN"] ?? ""),
             ("WebIdentityToken", try text(of: path).filter { !$0.isWhitespace }),
         ]
-        var request = WebTransfer("POST", address)
+        var request = WebTransfer("POST", address: address)
         request.setBody(ByteSlice(Array(Signature.query(form.filter { !$0.1.isEmpty }).utf8)))
         request.headers = [("content-type", "application/x-www-form-urlencoded"), ("expect", "")]
         request.trustedFile = settings.trustedFile
-        let response = try ask(request, address)
+        let response = try fetch(request, address: address)
         let fields = XmlText(response.body[...])
-        return try temporary(response, "the web identity in \(path)", token: "SessionToken") { fields[$0] }
+        return try temporary(response, source: "the web identity in \(path)", token: "SessionToken") { fields[$0] }
     }
 
     private func ofContainer() throws(BucketError) -> Found {
         let relative = settings["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"].map { "http://169.254.170.2" + $0 }
         guard let address = settings["AWS_CONTAINER_CREDENTIALS_FULL_URI"] ?? relative else {
-            throw BucketError(.noCredentials, "the container has no AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            throw BucketError(.noCredentials, detail: "the container has no AWS_CONTAINER_CREDENTIALS_FULL_URI")
         }
-        var request = WebTransfer("GET", address)
+        var request = WebTransfer("GET", address: address)
         var token = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
-        if let path = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] { token = try text(of: path).filter { !$0.isNewline } }
-        (request.headers, request.isDirect) = (token.map { [("authorization", $0)] } ?? [], true)
-        return try role(try ask(request, address), "the role of the container")
+        if let path = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] {
+            token = try text(of: path).filter { !$0.isNewline }
+        }
+        request.headers = token.map { [("authorization", $0)] } ?? []
+        request.isDirect = true
+        return try role(try fetch(request, address: address), source: "the role of the container")
     }
 
     private func ofInstance() throws(BucketError) -> Found {
@@ -166,45 +181,49 @@ final class Credentials: Sendable {
         func get(_ method: String, _ path: String, _ header: (name: String, value: String)) throws(BucketError)
             -> WebTransfer.Response
         {
-            var request = WebTransfer(method, host + (host.hasSuffix("/") ? "" : "/") + "latest/" + path)
-            (request.headers, request.isDirect) = ([header], true)
+            var request = WebTransfer(method, address: host + (host.hasSuffix("/") ? "" : "/") + "latest/" + path)
+            request.headers = [header]
+            request.isDirect = true
             if method == "PUT" { request.setBody(.empty) }
-            return try ask(request, host)
+            return try fetch(request, address: host)
         }
         let token = String(
             decoding: try get("PUT", "api/token", ("x-aws-ec2-metadata-token-ttl-seconds", "60")).body, as: UTF8.self)
-        let (roles, header) = ("meta-data/iam/security-credentials/", ("x-aws-ec2-metadata-token", token))
+        let roles = "meta-data/iam/security-credentials/"
+        let header = ("x-aws-ec2-metadata-token", token)
         let name = String(decoding: try get("GET", roles, header).body, as: UTF8.self).prefix { !$0.isNewline }
         return try role(
-            try get("GET", roles + Signature.escaped(String(name), keeping: "+=,@"), header), "the role of the instance")
+            try get("GET", roles + Signature.escaped(String(name), keeping: "+=,@"), header),
+            source: "the role of the instance")
     }
 
-    private func ask(_ request: WebTransfer, _ address: String) throws(BucketError) -> WebTransfer.Response {
+    private func fetch(_ request: WebTransfer, address: String) throws(BucketError) -> WebTransfer.Response {
         var request = request
         request.timeoutSeconds = 10
         let response: WebTransfer.Response
         do throws(WebTransfer.Failure) {
             response = try request.perform()
         } catch {
-            throw BucketError(.noCredentials, "\(address): \(BucketError(error).detail)")
+            throw BucketError(.noCredentials, detail: "\(address): \(BucketError(error).detail)")
         }
         guard response.status == 200 else {
             throw BucketError(
-                .noCredentials, "\(address) gives no key: \(BucketError(status: response.status, response.body).detail)")
+                .noCredentials,
+                detail: "\(address) gives no key: \(BucketError(status: response.status, body: response.body).detail)")
         }
         return response
     }
 
-    private func role(_ response: WebTransfer.Response, _ source: String) throws(BucketError) -> Found {
+    private func role(_ response: WebTransfer.Response, source: String) throws(BucketError) -> Found {
         let fields = try? JsonReader.read(ByteSlice(response.body))
-        return try temporary(response, source, token: "Token") { fields?[$0]?.text }
+        return try temporary(response, source: source, token: "Token") { fields?[$0]?.text }
     }
 
     private func temporary(
-        _ response: WebTransfer.Response, _ source: String, token: String, _ field: (String) -> String?
+        _ response: WebTransfer.Response, source: String, token: String, field: (String) -> String?
     ) throws(BucketError) -> Found {
         guard let id = field("AccessKeyId"), let secret = field("SecretAccessKey") else {
-            throw BucketError(.noCredentials, "the response for \(source) has no key")
+            throw BucketError(.noCredentials, detail: "the response for \(source) has no key")
         }
         // The clock of this machine may be wrong.
         let now = response.headers["date"].flatMap { Timestamp(httpDate: $0) } ?? clock.wallClock
@@ -219,12 +238,14 @@ extension AccessKey {
     /// Reads a section of a shared file. Nil if it lacks a part of the key.
     package init?(profile: String, in text: String) {
         func plain(_ text: Substring) -> String {
-            let word = text.split(whereSeparator: \.isWhitespace).prefix { !$0.hasPrefix("#") && !$0.hasPrefix(";") }.joined(
-                separator: " ")
+            let word = text.split(whereSeparator: \.isWhitespace).prefix { !$0.hasPrefix("#") && !$0.hasPrefix(";") }
+                .joined(
+                    separator: " ")
             return word.count > 1 && "\"'".contains(word.prefix(1)) && word.first == word.last
                 ? String(word.dropFirst().dropLast()) : word
         }
-        var (isInside, values) = (false, [String: String]())
+        var isInside = false
+        var values: [String: String] = [:]
         for line in text.split(whereSeparator: \.isNewline).map({ $0.drop(while: \.isWhitespace) }) {
             if line.hasPrefix("[") {
                 isInside = [profile, "profile " + profile].contains(plain(line.dropFirst().prefix { $0 != "]" }))

@@ -6,19 +6,21 @@ import COpenSsl
 import Environment
 
 enum Digest {
-    private static let failure = BucketError(.localFailure, "OpenSSL 3 is not installed, or has no MD5 and SHA-256")
+    private static let failure = BucketError(
+        .localFailure, detail: "OpenSSL 3 is not installed, or has no MD5 and SHA-256")
 
     static func hex(_ bytes: [UInt8]) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
 
     static func sha256(_ bytes: ByteSlice) throws(BucketError) -> String {
         var digest = [UInt8](repeating: 0, count: 32)
-        guard unsafe bytes.withUnsafeBytes({ unsafe martlet_digest(256, $0.baseAddress, $0.count, &digest) }) != 0 else {
+        guard unsafe bytes.withUnsafeBytes({ unsafe martlet_digest(256, $0.baseAddress, $0.count, &digest) }) != 0
+        else {
             throw failure
         }
         return hex(digest)
     }
 
-    static func hmac(_ key: [UInt8], _ bytes: [UInt8]) throws(BucketError) -> [UInt8] {
+    static func hmac(_ key: [UInt8], bytes: [UInt8]) throws(BucketError) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: 32)
         guard unsafe martlet_hmac(256, key, key.count, bytes, bytes.count, &digest) != 0 else { throw failure }
         return digest

@@ -1,4 +1,5 @@
-// What the responses of S3 say: lists, errors and the time of the server. Their XML is so plain that tags are only searched for.
+// What the responses of S3 say: lists, errors and the time of the server. Their XML is so plain that tags are only
+// searched for.
 
 package import Basics
 import Bytes
@@ -11,9 +12,13 @@ package struct XmlText {
 
     /// What stands between each `<name>` and its end.
     package func all(_ name: String) -> [XmlText] {
-        let (open, close) = (Array("<\(name)>".utf8), Array("</\(name)>".utf8))
-        var (rest, found) = (bytes, [XmlText]())
-        while let start = XmlText.find(open, in: rest).map({ $0 + open.count }), let end = XmlText.find(close, in: rest[start...]) {
+        let open = Array("<\(name)>".utf8)
+        let close = Array("</\(name)>".utf8)
+        var rest = bytes
+        var found: [XmlText] = []
+        while let start = XmlText.find(open, in: rest).map({ $0 + open.count }),
+            let end = XmlText.find(close, in: rest[start...])
+        {
             found.append(XmlText(rest[start..<end]))
             rest = rest[(end + close.count)...]
         }
@@ -33,26 +38,31 @@ package struct XmlText {
     package subscript(name: String) -> String? {
         guard let text = all(name).first.map({ String(decoding: $0.bytes, as: UTF8.self) }) else { return nil }
         guard text.utf8.contains(UInt8(ascii: "&")) else { return text }
-        let entities = [("lt", "<"), ("gt", ">"), ("quot", "\""), ("#34", "\""), ("apos", "'"), ("#39", "'"), ("amp", "&")]
+        let entities = [
+            ("lt", "<"), ("gt", ">"), ("quot", "\""), ("#34", "\""), ("apos", "'"), ("#39", "'"), ("amp", "&"),
+        ]
         return entities.reduce(text) { $0.replacing("&\($1.0);", with: $1.1) }
     }
 }
 
 extension BucketResponse {
-    /// Reads a page of ListObjectsV2. Throws for any other text: a page of a proxy is no empty list. `prefix` is left out of the names.
+    /// Reads a page of ListObjectsV2. Throws for any other text: a page of a proxy is no empty list. `prefix` is left
+    /// out of the names.
     package init(list body: [UInt8], without prefix: String) throws(BucketError) {
         self.init()
         let page = XmlText(body[...])
-        guard let more = page["IsTruncated"], String(decoding: body.suffix(100), as: UTF8.self).contains("</ListBucketResult>")
+        guard let more = page["IsTruncated"],
+            String(decoding: body.suffix(100), as: UTF8.self).contains("</ListBucketResult>")
         else {
-            throw BucketError(.other, "the response is no list of S3")
+            throw BucketError(.other, detail: "the response is no list of S3")
         }
         hasMore = more == "true"
         for entry in page.all("Contents") + page.all("CommonPrefixes") {
-            guard let name = entry["Key"] ?? entry["Prefix"], name.hasPrefix(prefix), let size = Int(entry["Size"] ?? "0"),
+            guard let name = entry["Key"] ?? entry["Prefix"], name.hasPrefix(prefix),
+                let size = Int(entry["Size"] ?? "0"),
                 size >= 0
             else {
-                throw BucketError(.other, "an entry of the list has no name or no size")
+                throw BucketError(.other, detail: "an entry of the list has no name or no size")
             }
             listed.append((String(name.dropFirst(prefix.count)), size))
         }
@@ -61,9 +71,10 @@ extension BucketResponse {
 
 extension BucketError {
     /// The error of a response with `status`.
-    package init(status: Int, _ body: [UInt8]) {
+    package init(status: Int, body: [UInt8]) {
         let text = XmlText(body.prefix(8192))
-        let (code, message) = (text["Code"] ?? "", text["Message"] ?? String(decoding: body.prefix(200), as: UTF8.self))
+        let code = text["Code"] ?? ""
+        let message = text["Message"] ?? String(decoding: body.prefix(200), as: UTF8.self)
         let kind: Kind =
             switch (code, status) {
             case ("NoSuchBucket", _), ("InvalidBucketName", _): .noBucket
@@ -74,7 +85,8 @@ extension BucketError {
             case ("InvalidAccessKeyId", _), ("SignatureDoesNotMatch", _), ("InvalidToken", _), ("InvalidTokenId", _),
                 ("InvalidIdentityToken", _):
                 .badCredentials
-            case ("PermanentRedirect", _), ("AuthorizationHeaderMalformed", _), ("IllegalLocationConstraintException", _), (_, 301):
+            case ("PermanentRedirect", _), ("AuthorizationHeaderMalformed", _),
+                ("IllegalLocationConstraintException", _), (_, 301):
                 .wrongRegion
             case ("InvalidObjectState", _): .frozen
             case (_, 501), ("NotImplemented", _): .notImplemented
@@ -84,7 +96,7 @@ extension BucketError {
             case (_, 500...): .serverFailure
             default: .other
             }
-        self.init(kind, "status \(status)\(code.isEmpty ? "" : " " + code.prefix(60)): \(message.prefix(200))")
+        self.init(kind, detail: "status \(status)\(code.isEmpty ? "" : " " + code.prefix(60)): \(message.prefix(200))")
     }
 }
 

@@ -1,45 +1,51 @@
-// The properties of a client that concern TLS and logins, in the spellings of Kafka's Java clients and of librdkafka.
+// Client TLS and SASL settings, accepted under both their Kafka Java and librdkafka names.
 
 import Basics
 import Bytes
 package import Environment
 
 package enum SecurityProperties {
-    /// The names of Java, and those of librdkafka that differ.
+    /// The supported setting names: Java's, plus librdkafka's where they differ.
     package static let names: Set<String> = TokenSource.keys.union([
         "enable.ssl.certificate.verification", "sasl.jaas.config", "sasl.mechanism", "sasl.mechanisms", "sasl.password",
         "sasl.username", "ssl.ca.location", "ssl.ca.pem", "ssl.certificate.location", "ssl.certificate.pem",
         "ssl.cipher.suites", "ssl.crl.location", "ssl.curves.list", "ssl.enabled.protocols",
         "ssl.endpoint.identification.algorithm", "ssl.key.location",
-        "ssl.key.password", "ssl.key.pem", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.location",
-        "ssl.keystore.password", "ssl.keystore.type", "ssl.protocol", "ssl.truststore.certificates", "ssl.truststore.location",
+        "ssl.key.password", "ssl.key.pem", "ssl.keystore.certificate.chain", "ssl.keystore.key",
+        "ssl.keystore.location",
+        "ssl.keystore.password", "ssl.keystore.type", "ssl.protocol", "ssl.truststore.certificates",
+        "ssl.truststore.location",
         "ssl.sigalgs.list", "ssl.truststore.password", "ssl.truststore.type",
     ])
 
-    /// Returns `environment` with a network that encrypts its connections and logs in, as `security.protocol` asks.
+    /// Returns `environment` with a network that applies TLS and SASL as `security.protocol` requires.
     package static func secured(
-        _ environment: Environment, _ properties: [String: String]
+        _ environment: Environment, properties: [String: String]
     ) throws(SecurityError) -> Environment {
         let name = properties["security.protocol"]?.uppercased() ?? "PLAINTEXT"
         guard ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(name) else {
             let hint = name.hasPrefix("\"") || name.hasPrefix("'") ? ", without quotation marks" : ""
             throw SecurityError("security.protocol \(name): expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL\(hint)")
         }
-        let (isEncrypted, logsIn) = (name.hasSuffix("SSL"), name.hasPrefix("SASL"))
-        for (prefix, isUsed, wanted) in [("ssl.", isEncrypted, "SSL or SASL_SSL"), ("sasl.", logsIn, "SASL_SSL or SASL_PLAINTEXT")]
-        {
+        let isEncrypted = name.hasSuffix("SSL")
+        let usesSasl = name.hasPrefix("SASL")
+        for (prefix, isUsed, wanted) in [
+            ("ssl.", isEncrypted, "SSL or SASL_SSL"), ("sasl.", usesSasl, "SASL_SSL or SASL_PLAINTEXT"),
+        ] {
             guard !isUsed, let key = properties.keys.filter({ $0.hasPrefix(prefix) }).min() else { continue }
             throw SecurityError("\(key) has an effect only with security.protocol=\(wanted)")
         }
         var network = environment.network
         if isEncrypted {
-            let context = try TlsContext(try settings(properties, environment.fileSystem), isServer: false)
+            let context = try TlsContext(try settings(properties, files: environment.fileSystem), isServer: false)
             network = SecureNetwork(network, server: nil, client: context)
         }
-        return environment.replacing(network: logsIn ? LoginNetwork(network, try account(properties, environment)) : network)
+        return environment.replacing(
+            network: usesSasl
+                ? SaslNetwork(network, account: try account(properties, environment: environment)) : network)
     }
 
-    /// The user who logs in with these properties; nil if a certificate or a token says who it is, or nobody does.
+    /// The SASL user name in these properties. Nil for certificate, token or anonymous access.
     package static func user(_ properties: [String: String]) -> String? {
         guard properties["security.protocol"]?.uppercased().hasPrefix("SASL") ?? false else { return nil }
         guard let text = properties["sasl.jaas.config"], properties["sasl.username"] == nil else {
@@ -52,12 +58,14 @@ package enum SecurityProperties {
     private static let mechanisms = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
 
     private static func account(
-        _ properties: [String: String], _ environment: Environment
+        _ properties: [String: String], environment: Environment
     ) throws(SecurityError) -> SaslAccount {
         guard let name = properties["sasl.mechanism"] ?? properties["sasl.mechanisms"] else {
             throw SecurityError("sasl.mechanism is missing; expected \(mechanisms)")
         }
-        guard let mechanism = SaslMechanism(name) else { throw SecurityError("sasl.mechanism \(name): expected \(mechanisms)") }
+        guard let mechanism = SaslMechanism(name) else {
+            throw SecurityError("sasl.mechanism \(name): expected \(mechanisms)")
+        }
         if mechanism != .bearer, let user = properties["sasl.username"], let password = properties["sasl.password"] {
             return SaslAccount(mechanism, user: user, password: password)
         }
@@ -67,26 +75,31 @@ package enum SecurityProperties {
         } catch {
             throw SecurityError("sasl.jaas.config: \(error)")
         }
-        return try SaslAccount(mechanism, entry, files: environment.fileSystem, clock: environment.clock) { properties[$0] }
+        return try SaslAccount(mechanism, entry: entry, files: environment.fileSystem, clock: environment.clock) {
+            properties[$0]
+        }
     }
 
     private static func settings(
-        _ properties: [String: String], _ files: any FileSystem
+        _ properties: [String: String], files: any FileSystem
     ) throws(SecurityError) -> TlsSettings {
         var settings = TlsSettings()
         settings.trusted = try store(
-            properties, files, in: ["ssl.truststore.location", "ssl.ca.location"],
+            properties, files: files, in: ["ssl.truststore.location", "ssl.ca.location"],
             texts: ["ssl.truststore.certificates", "ssl.ca.pem"])
         settings.trusted?.password = properties["ssl.truststore.password"]
         settings.identity = try store(
-            properties, files, in: ["ssl.keystore.location", "ssl.certificate.location"],
+            properties, files: files, in: ["ssl.keystore.location", "ssl.certificate.location"],
             texts: ["ssl.keystore.certificate.chain", "ssl.certificate.pem"])
-        if let key = try store(properties, files, in: ["ssl.key.location"], texts: ["ssl.keystore.key", "ssl.key.pem"]) {
+        if let key = try store(
+            properties, files: files, in: ["ssl.key.location"], texts: ["ssl.keystore.key", "ssl.key.pem"])
+        {
             settings.identity?.key = key.content
         }
         settings.identity?.password = properties["ssl.keystore.password"]
         settings.identity?.keyPassword = properties["ssl.key.password"]
-        settings.checksHostName = !["", "none"].contains(properties["ssl.endpoint.identification.algorithm"]?.lowercased())
+        settings.checksHostName = !["", "none"].contains(
+            properties["ssl.endpoint.identification.algorithm"]?.lowercased())
         settings.checksServer = properties["enable.ssl.certificate.verification"]?.lowercased() != "false"
         if let protocols = properties["ssl.enabled.protocols"] { settings.protocols = items(protocols) }
         // Java separates names by commas, OpenSSL by colons.
@@ -94,18 +107,18 @@ package enum SecurityProperties {
         settings.ciphers = items(ciphers)
         settings.curves = properties["ssl.curves.list"]
         settings.signatures = properties["ssl.sigalgs.list"]
-        settings.revoked = try store(properties, files, in: ["ssl.crl.location"], texts: [])
+        settings.revoked = try store(properties, files: files, in: ["ssl.crl.location"], texts: [])
         return settings
     }
 
     /// Returns the content of the first file in `locations`, or the first of `texts`, that is set.
     private static func store(
-        _ properties: [String: String], _ files: any FileSystem, in locations: [String], texts: [String]
+        _ properties: [String: String], files: any FileSystem, in locations: [String], texts: [String]
     ) throws(SecurityError) -> TlsStore? {
         for name in locations {
-            // librdkafka looks for the system's authorities at "probe".
+            // In librdkafka, "probe" selects the system's CA certificates.
             guard let path = properties[name], !path.isEmpty, path != "probe" else { continue }
-            return try TlsStore(key: name, path: path, files)
+            return try TlsStore(key: name, path: path, files: files)
         }
         for name in texts {
             if let text = properties[name], !text.isEmpty { return TlsStore(source: name, content: pemLines(text)) }

@@ -1,6 +1,7 @@
-// The table of the APIs that a node serves, and the dispatch of requests to their handlers. A row has all that a node knows of a kind of
-// request, but for its rights, which the type of the request has. ApiVersions, the names of metrics, what an envelope may carry and
-// Docs/protocol-support.md follow from the rows, which are in `ApiTable+Serving` and `ApiTable+Administration`.
+// The table of Kafka APIs that a node serves, and the dispatch of requests to their handlers. An entry describes
+// everything about an API except its required permissions, which the request type defines. The ApiVersions response,
+// metric names, the requests allowed in an Envelope, and Docs/protocol-support.md are derived from the entries, which
+// are in `ApiTable+Serving` and `ApiTable+Administration`.
 
 package import Authorization
 package import Bytes
@@ -10,26 +11,27 @@ package import WireProtocol
 
 /// An API with the versions that this broker serves.
 package final class Api: Sendable {
-    /// Which requests of a connection a request may be in flight together with (`KafkaSession`).
+    /// Which other requests on the same connection may be in flight concurrently (see `KafkaSession`).
     package enum Concurrency: Sendable {
         case nothing
         case sameApi
         /// Heartbeats and commits: the coordinator of a group handles them in the order in which they arrive.
         case membership
-        /// Nodes send these to each other, and none relies on an earlier one.
+        /// For inter-node requests, which never depend on an earlier request.
         case anything
     }
 
-    /// The longest request. The event loop decodes and handles a request at once, and others wait.
+    /// The size limit of a request. The event loop decodes and handles a request in one go, so a large one delays other
+    /// connections.
     package enum Length: Sendable {
-        /// It has names and numbers.
+        /// Requests that contain only names and numbers.
         case short
-        /// It may name all partitions.
+        /// Requests that may list every partition.
         case long
-        /// It carries records, or what members and clients write for each other.
+        /// Requests that carry records or opaque client payloads.
         case any
 
-        var bytesMax: Int {
+        var maxBytes: Int {
             switch self {
             case .short: 1 << 20
             case .long: 8 << 20
@@ -38,53 +40,59 @@ package final class Api: Sendable {
         }
     }
 
-    /// What a connection needs to know before the request is decoded.
+    /// The properties that a connection needs before it decodes the request.
     package struct Traits: Sendable {
-        /// What its time counts for in metrics.
+        /// The category under which request times are reported in metrics.
         package var kind = RequestKind.administration
         var concurrency = Concurrency.nothing
     }
 
     package let key: ApiKey
     package let versions: ClosedRange<Int16>
-    /// The lowest version that ApiVersions announces. For Produce it is below `versions`: librdkafka compresses nothing unless
-    /// the broker announces version 0.
-    let announcedMin: Int16
+    /// The lowest version that ApiVersions announces. For Produce it is below `versions`: librdkafka compresses nothing
+    /// unless the broker announces version 0.
+    let minAdvertisedVersion: Int16
     package let traits: Traits
-    let bytesMax: Int
-    /// The most elements in all lists of a request together: topics, partitions, members. Controllers get the replicas of whole brokers.
-    let elementsMax: Int
+    let maxBytes: Int
+    /// The maximum total of array elements (topics, partitions, members) in a request. Unlimited for controller-only
+    /// APIs, which may list all replicas of a broker.
+    let maxElements: Int
     let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
     /// The type of the request if brokers forward it to the active controller.
     fileprivate let forwardedType: (any ControllerRequest.Type)?
-    /// What Docs/protocol-support.md says of the API, such as a difference from Kafka.
+    /// A note for Docs/protocol-support.md, such as a difference from Kafka.
     package let remark: String
 
-    /// Without other words, a request between nodes is long and runs beside anything; all others are short and run alone.
+    /// By default, inter-node requests are `long` and run concurrently with anything; other requests are `short` and
+    /// run alone.
     ///
-    /// With `forwardedAs` a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the
-    /// most frequent form of the request before it is decoded; for any other form it does nothing and returns false.
+    /// With `forwardedAs`, a broker forwards the request and the active controller authorizes it. `fastPath` handles
+    /// the most common form of the request without fully decoding it; for other forms it must return false without side
+    /// effects.
     package init<Request: GuardedRequest>(
-        _ type: Request.Type, kind: RequestKind = .administration, beside: Concurrency? = nil, length: Length? = nil,
-        upTo latest: Int16? = nil, announcedMin: Int16? = nil, forwardedAs forwardedType: (any ControllerRequest.Type)? = nil,
-        remark: String = "", usualForm: (@Sendable (ByteReader, Call) -> Bool)? = nil,
-        _ handler: @escaping @Sendable (Request, Call) -> Void
+        _ type: Request.Type, kind: RequestKind = .administration, concurrentWith: Concurrency? = nil,
+        length: Length? = nil,
+        upTo latest: Int16? = nil, minAdvertisedVersion: Int16? = nil,
+        forwardedAs forwardedType: (any ControllerRequest.Type)? = nil,
+        remark: String = "", fastPath: (@Sendable (ByteReader, Call) -> Bool)? = nil,
+        handler: @escaping @Sendable (Request, Call) -> Void
     ) {
         key = Request.apiKey
         versions = Request.versions.lowerBound...(latest ?? Request.versions.upperBound)
-        self.announcedMin = announcedMin ?? Request.versions.lowerBound
-        traits = Traits(kind: kind, concurrency: beside ?? (kind == .node ? .anything : .nothing))
-        bytesMax = (length ?? (kind == .node ? .long : .short)).bytesMax
-        elementsMax = key.listeners.contains(.broker) ? 400_000 : .max
-        (self.forwardedType, self.remark) = (forwardedType, remark)
+        self.minAdvertisedVersion = minAdvertisedVersion ?? Request.versions.lowerBound
+        traits = Traits(kind: kind, concurrency: concurrentWith ?? (kind == .node ? .anything : .nothing))
+        maxBytes = (length ?? (kind == .node ? .long : .short)).maxBytes
+        maxElements = key.listeners.contains(.broker) ? 400_000 : .max
+        self.forwardedType = forwardedType
+        self.remark = remark
         let isForwarded = forwardedType != nil
         handle = { (reader, call) throws(DecodeError) in
-            if let usualForm, usualForm(reader, call) { return }
+            if let fastPath, fastPath(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
             guard let access = call.access, !isForwarded || call.context.origin.isForControllers else {
                 return handler(request, call)
             }
-            call.restrict(request, to: access, handler)
+            call.restrict(request, to: access, handler: handler)
         }
     }
 }
@@ -93,10 +101,10 @@ package final class ApiTable: Sendable {
     /// All served APIs, sorted by key.
     let all: [Api]
     private let byNumber: [Api?]
-    /// Apart from the rows, which have references to count.
+    /// Stored separately from the entries to avoid reference counting on lookup.
     private let traitsByNumber: [Api.Traits]
 
-    /// The APIs of clients' records, groups, share groups and transactions, those between nodes, and `others`.
+    /// Creates a table of the record, group, transaction and inter-node APIs, plus `others`.
     package init(adding others: [Api]) {
         all = (ApiTable.serving + others).sorted { $0.key.rawValue < $1.key.rawValue }
         var table: [Api?] = []
@@ -125,9 +133,10 @@ package final class ApiTable: Sendable {
     /// The requests of clients that brokers forward to the active controller.
     package var forwarded: [any ControllerRequest.Type] { all.compactMap(\.forwardedType) }
 
-    /// Decodes a request and runs its handler. `reader` is behind the request header.
-    func handle(_ reader: inout ByteReader, _ call: Call) {
-        let (key, version) = (call.context.apiKey, call.version)
+    /// Decodes a request and runs its handler. `reader` is positioned after the request header.
+    func handle(_ reader: inout ByteReader, call: Call) {
+        let key = call.context.apiKey
+        let version = call.version
         guard let api = self[key], key.listeners.contains(call.context.origin.kind) else {
             return call.fail("the listener does not serve \(key)")
         }
@@ -136,22 +145,25 @@ package final class ApiTable: Sendable {
             return key == .apiVersions
                 ? ApiVersionsHandler.rejectVersion(call) : call.fail("unsupported version \(version) of \(key)")
         }
-        guard reader.remaining <= api.bytesMax else {
-            return failAsTooLong(call, "of \(reader.remaining) bytes, and such requests have at most \(api.bytesMax)")
+        guard reader.remaining <= api.maxBytes else {
+            return failAsTooLong(
+                call, size: "of \(reader.remaining) bytes, and such requests have at most \(api.maxBytes)")
         }
-        reader.elementsLeft = api.elementsMax
+        reader.elementsLeft = api.maxElements
         call.shard.counters.count(key)
         call.startWork()
         defer { call.stopWork() }
         do {
             try api.handle(&reader, call)
         } catch {
-            guard error.reason != .tooManyElements else { return failAsTooLong(call, "with more than \(api.elementsMax) parts") }
+            guard error.reason != .tooManyElements else {
+                return failAsTooLong(call, size: "with more than \(api.maxElements) parts")
+            }
             call.fail("a malformed request: \(key) version \(version): \(error)")
         }
     }
 
-    private func failAsTooLong(_ call: Call, _ size: String) {
+    private func failAsTooLong(_ call: Call, size: String) {
         call.fail("a \(call.context.apiKey) request \(size): name fewer topics, partitions or other things at once")
     }
 }

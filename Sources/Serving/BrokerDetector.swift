@@ -1,21 +1,22 @@
-// Recognizes a connection from another node by the client ID of its first request. Clients and brokers often share a listener, and the
-// answer is needed before that request is admitted to a memory budget.
+// Recognizes a connection from another node by the client ID in its first request. Clients and brokers often share a
+// listener, and the peer type must be known before that request is charged to a memory budget.
 
 import Bytes
 
 struct BrokerDetector {
-    /// The position of the client ID: behind the frame length, API key, version, correlation ID and its own length.
+    /// The byte offset of the client ID, after the frame length, API key, version, correlation ID and client ID length.
     private static let clientIdStart = 14
-    /// Martlet and Apache Kafka continue with the node ID.
+    /// In both Martlet and Apache Kafka, the node ID follows the prefix.
     private static let prefixes = [Array("broker-".utf8), Array("node-".utf8)]
     private static let bytesNeeded = clientIdStart + 8
 
     private var head: [UInt8] = []
 
-    /// Takes the next bytes of the connection. Returns nil if it needs more, which is never so once the first request is complete.
+    /// Consumes the connection's next bytes. Returns nil if more are needed; a complete first request is always enough.
     mutating func isBroker(after bytes: ByteSlice) -> Bool? {
         head += bytes.prefix(BrokerDetector.bytesNeeded - head.count).array
-        guard head.count >= 4, head.count >= min(BrokerDetector.bytesNeeded, 4 + Int(ByteSlice(head).load(Int32.self, at: 0)))
+        guard head.count >= 4,
+            head.count >= min(BrokerDetector.bytesNeeded, 4 + Int(ByteSlice(head).load(Int32.self, at: 0)))
         else {
             return nil
         }

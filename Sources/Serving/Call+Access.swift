@@ -1,10 +1,11 @@
-// What becomes of a request for which the client lacks a right: the handler gets the rest, and its response is completed.
+// Request authorization. If only part of a request is authorized, the handler receives that part, and errors for the
+// rest are merged into its response.
 
 import Authorization
 import Metadata
 import WireProtocol
 
-/// Completes the response to the allowed part of a request.
+/// Adds the errors for the unauthorized parts of a request to its response.
 final class ResponseCompletion<Response: ResponseMessage> {
     let complete: (inout Response) -> Void
 
@@ -12,15 +13,15 @@ final class ResponseCompletion<Response: ResponseMessage> {
 }
 
 extension Call {
-    /// Hands `request` to `handler`, as far as the client may ask for it.
+    /// Passes the authorized part of `request` to `handler`.
     func restrict<Request: GuardedRequest>(
-        _ request: Request, to access: ClientAccess, _ handler: (Request, Call) -> Void
+        _ request: Request, to access: ClientAccess, handler: (Request, Call) -> Void
     ) {
         var request = request
         let isForControllers = context.origin.isForControllers
-        switch request.restrict(to: access, RequestForm(version: version, isForControllers: isForControllers)) {
+        switch request.restrict(to: access, form: RequestForm(version: version, isForControllers: isForControllers)) {
         case .none: handler(request, self)
-        case .refused(let response): answer(response)
+        case .refused(let response): respond(response)
         case .partly(let complete):
             responseCompletion = ResponseCompletion(complete)
             handler(request, self)

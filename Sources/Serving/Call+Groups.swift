@@ -1,4 +1,4 @@
-// How the handlers of groups ask a coordinator, and name the client to it.
+// Helpers that submit requests from the group API handlers to a group coordinator.
 
 import Authorization
 import Basics
@@ -11,7 +11,7 @@ import Operations
 import WireProtocol
 
 extension Call {
-    /// Returns the client as group coordinators know it. `isNew` gives it a new member id.
+    /// Returns the client as group coordinators know it. `isNew` gives it a new member ID.
     func groupClient(isNew: Bool = false) -> GroupClient {
         var client = GroupClient(
             id: context.clientId ?? "", host: context.origin.groupHost, version: version, newMemberId: .zero,
@@ -23,35 +23,38 @@ extension Call {
         return client
     }
 
-    /// Runs `decide` on the coordinator of a group, then `then` on the call's loop. With `waitsForMembers` the result depends on other
-    /// clients: the coordinator forgets the request when the client disconnects, and a stopping node does not wait for it.
-    package func askCoordinator<Reply>(
-        of groupId: String, waitsForMembers: Bool = false, _ decide: @escaping GroupCoordinators.Decide<Reply>,
-        then: @escaping (Result<Reply, CoordinatorError>) -> Void
+    /// Runs `decide` on the group's coordinator and completes on the call's loop. Set `waitsForMembers` if the result
+    /// depends on other clients: the request is then canceled when the client disconnects, and does not delay shutdown.
+    package func submitToCoordinator<Reply>(
+        of groupId: String, waitsForMembers: Bool = false, decide: @escaping GroupCoordinators.Decide<Reply>,
+        completion: @escaping (Result<Reply, CoordinatorError>) -> Void
     ) {
         func wait(_ cancel: @escaping () -> Void) {
             park { reason in
                 cancel()
-                if reason == .nodeStopping { then(.failure(.notCoordinator)) }
+                if reason == .nodeStopping { completion(.failure(.notCoordinator)) }
             }
         }
-        shard.groups.ask(groupId, within: postDelay, parking: waitsForMembers ? wait : nil, decide: decide, then: then)
+        shard.groups.submit(
+            groupId, within: postDelay, parking: waitsForMembers ? wait : nil, decide: decide, completion: completion)
     }
 
-    /// Asks the coordinator of each group for its description. If the node does not serve such groups, each has UNSUPPORTED_VERSION.
-    /// With `isExplained` an error of this node has its text.
+    /// Collects each group's description from its coordinator. If `isServed` is false, every group gets
+    /// UNSUPPORTED_VERSION. With `includesErrorMessage`, errors generated here include a message.
     func describeGroups<Described: GroupDescription>(
-        _ groupIds: [String], withOperations: Bool, isServed: Bool = true, isExplained: Bool = false,
+        _ groupIds: [String], withOperations: Bool, isServed: Bool = true, includesErrorMessage: Bool = false,
         decide: @escaping @Sendable (inout GroupCoordinator, String, ReplyToken<Described>, Moment) -> GroupResult,
         done: @escaping ([Described]) -> Void
     ) {
-        let failed = { (groupId: String, code: ErrorCode) in Described(groupId, code, isExplained ? code.message : nil) }
+        let failed = { (groupId: String, code: ErrorCode) in
+            Described(groupId, code: code, message: includesErrorMessage ? code.message : nil)
+        }
         let operations = withOperations ? AuthorizedOperations.group : Int32.min
         GroupResponseCollector.collect(
-            groupIds, self, failed: failed,
+            groupIds, call: self, failed: failed,
             request: { groupId, add in
                 guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
-                self.askCoordinator(of: groupId, { decide(&$0, groupId, $1, $2) }) { outcome in
+                self.submitToCoordinator(of: groupId, decide: { decide(&$0, groupId, $1, $2) }) { outcome in
                     var described = outcome.reply { failed(groupId, $0) }
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)

@@ -1,5 +1,5 @@
-// One request in flight: who sent it, what it asks for, and how its response gets back to the connection. All that a call can do is
-// here, and in `Call+Access`, `Call+Quotas` and `Call+Groups`.
+// An in-flight Kafka request: its sender, its header, and the path by which its response returns to the connection.
+// Extended in `Call+Access`, `Call+Quotas` and `Call+Groups`.
 
 package import Authorization
 package import Basics
@@ -26,7 +26,7 @@ package struct RequestContext {
     var listener: String { origin.listener }
 }
 
-/// What all requests of a connection have in common.
+/// The listener, principal and addresses that all requests on a connection share.
 package final class Origin: Sendable {
     /// Name of the listener that accepted the connection.
     package let listener: String
@@ -34,7 +34,7 @@ package final class Origin: Sendable {
     package let kind: ListenerKinds
     package let isForControllers: Bool
     package let principal: Principal
-    /// Whether the client has logged in by a delegation token.
+    /// Whether the client authenticated with a delegation token.
     package let hasDelegationToken: Bool
     package let remoteAddress: SocketAddress
     let localAddress: SocketAddress
@@ -43,7 +43,8 @@ package final class Origin: Sendable {
 
     init(_ transport: any Transport, listener: String, kind: ListenerKinds) {
         self.listener = listener
-        (self.kind, isForControllers) = (kind, kind == .controller)
+        self.kind = kind
+        isForControllers = kind == .controller
         principal = transport.principal
         hasDelegationToken = transport.hasDelegationToken
         remoteAddress = transport.remoteAddress
@@ -54,36 +55,38 @@ package final class Origin: Sendable {
 
 /// A request without a response yet. Owner: the loop of its connection.
 ///
-/// `answer`, `answerNothing` or `fail` completes the call; only the first of these calls has an effect.
+/// `respond`, `completeWithoutResponse` or `fail` completes the call; only the first of these calls has an effect.
 package final class Call: Caller {
     package let context: RequestContext
     package let shard: Shard
     /// Bytes of the request's frame, which count against the limits until the call is complete.
-    let frameCount: Int
+    let frameByteCount: Int
     private let session: KafkaSession
     /// Number of the request on its connection.
     let slot: UInt64
-    /// What the times of the request count for.
+    /// The category under which request times are reported in metrics.
     var kind: RequestKind
     let concurrency: Api.Concurrency
     private let arrivedAt: Instant
     private let startedAt: Instant
-    /// Since when the request waits for others.
+    /// When the request started waiting for replicas, records or other clients (Kafka's "remote time").
     private var waitingSince: Instant?
     /// When the handler completed it; nil before.
     private var completedAt: Instant?
-    /// Completes the response to a request of which only a part was allowed: a `ResponseCompletion`.
+    /// A `ResponseCompletion` that adds authorization errors to the response of a partly authorized request.
     var responseCompletion: AnyObject?
-    /// Set if the client lacks a right, and asks for no response that could say so.
+    /// Set if authorization failed for a request that has no response (acks=0), so only a disconnect can signal the
+    /// error.
     var closesWithoutResponse = false
-    /// Time that the request took until now, if a quota counts it.
+    /// The processing time so far, tracked only if the request quota applies.
     private var workTime: Duration = .zero
     private var workStart: Instant?
     /// Set while the call is parked.
     private var onWake: ((WakeReason) -> Void)?
 
     init(
-        context: RequestContext, shard: Shard, session: KafkaSession, slot: UInt64, frameCount: Int, arrivedAt: Instant,
+        context: RequestContext, shard: Shard, session: KafkaSession, slot: UInt64, frameByteCount: Int,
+        arrivedAt: Instant,
         startedAt: Instant
     ) {
         self.arrivedAt = arrivedAt
@@ -95,42 +98,48 @@ package final class Call: Caller {
         self.shard = shard
         self.session = session
         self.slot = slot
-        self.frameCount = frameCount
+        self.frameByteCount = frameByteCount
     }
 
     package var version: Int16 { context.version }
     var postDelay: Duration { session.postDelay }
     package var isDisconnected: Bool { session.isClosed }
-    /// Where the client has logged in; nil if its listener has no logins.
-    var loginGate: LoginGate? { session.transport as? LoginGate }
+    /// The connection's SASL layer; nil if the listener does not use SASL.
+    var saslTransport: SaslServerTransport? { session.transport as? SaslServerTransport }
     package var loop: any EventLoop { shard.loop }
-    /// What the client has said of itself on this connection.
+    /// The client ID and software that the client reported on this connection.
     package var software: ClientSoftware {
         get { session.software ?? ClientSoftware(clientId: context.clientId ?? "", name: "", version: "") }
         set { session.software = newValue }
     }
-    /// What the client may do; nil on a node without an authorizer.
+    /// The client's permissions; nil on a node without an authorizer.
     package var access: ClientAccess? { session.access(for: context) }
 
     /// Returns the endpoints of leaders that a response names, on the listener that the client uses (KIP-951).
     func endpoints<Endpoint: CurrentLeaderEndpoint>(of leaders: [Int32]) -> [Endpoint] {
         Set(leaders).sorted().compactMap { id in
-            guard let leader = shard.view.image.brokers[NodeId(id)], let endpoint = leader.endpoint(context.listener) else {
+            guard let leader = shard.view.image.brokers[NodeId(id)], let endpoint = leader.endpoint(context.listener)
+            else {
                 return nil
             }
             return Endpoint {
-                ($0.nodeId, $0.host, $0.port, $0.rack) = (id, endpoint.host, Int32(clamping: endpoint.port), leader.rack)
+                $0.nodeId = id
+                $0.host = endpoint.host
+                $0.port = Int32(clamping: endpoint.port)
+                $0.rack = leader.rack
             }
         }
     }
 
     /// Sends `response` when all earlier requests of the connection have their responses.
-    package func answer(_ response: some ResponseMessage) { answer(response, version: context.version) }
+    package func respond(_ response: some ResponseMessage) { respond(response, version: context.version) }
 
     /// Sends `response` in another version than the request has. Only ApiVersions does so.
-    func answer(_ response: some ResponseMessage, version: Int16) {
+    func respond(_ response: some ResponseMessage, version: Int16) {
         guard complete() else { return }
-        if response.throttleTimeMs <= 0, !isTimed { return session.complete(self, with: frame(response, version: version)) }
+        if response.throttleTimeMs <= 0, !isTimed {
+            return session.complete(self, with: frame(response, version: version))
+        }
         let delay = max(.milliseconds(Int64(response.throttleTimeMs)), isTimed ? recordTime(stopWork()) : .zero)
         guard delay > .zero else { return session.complete(self, with: frame(response, version: version)) }
         var response = response
@@ -139,23 +148,25 @@ package final class Call: Caller {
         mute(for: delay)
     }
 
-    /// Sends a response that has no errors and no throttle time. Only for a call that is not timed.
-    func answer(_ response: SingleFetchResponse) {
+    /// Fast path for a fetch response without errors or throttling. Requires that `isTimed` is false.
+    func respond(_ response: SingleFetchResponse) {
         guard complete() else { return }
         session.complete(
-            self, with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBlock))
+            self,
+            with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
     }
 
-    /// Likewise.
-    func answer(_ response: SingleProduceResponse) {
+    /// Fast path for a produce response without errors or throttling. Requires that `isTimed` is false.
+    func respond(_ response: SingleProduceResponse) {
         guard complete() else { return }
         session.complete(
-            self, with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBlock))
+            self,
+            with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
     }
 
-    /// Sends `response`, and closes the connection when all its responses have left.
-    func answerLast(_ response: some ResponseMessage) {
-        answer(response)
+    /// Sends `response`, then closes the connection once all responses are flushed.
+    func respondAndClose(_ response: some ResponseMessage) {
+        respond(response)
         session.connection.drain()
     }
 
@@ -166,12 +177,12 @@ package final class Call: Caller {
     }
 
     /// Sends the response to a heartbeat. The connection repeats it for equal heartbeats as long as `lease` is valid.
-    func answer(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease?) {
-        // A quota counts the time of each heartbeat.
-        guard let lease, !isTimed else { return answer(response) }
+    func respond(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease?) {
+        // Do not cache under a request quota, because every heartbeat must be charged.
+        guard let lease, !isTimed else { return respond(response) }
         guard complete() else { return }
         let frame = frame(response, version: context.version)
-        session.cacheHeartbeatResponse(lease, frame, of: self)
+        session.cacheHeartbeatResponse(lease, chunks: frame, of: self)
         session.complete(self, with: frame)
     }
 
@@ -186,8 +197,10 @@ package final class Call: Caller {
     }
 
     /// Completes a request that has no response: a Produce with acks=0.
-    func answerNothing() {
-        guard !closesWithoutResponse else { return fail("the client may not write to a topic, and has asked for no response") }
+    func completeWithoutResponse() {
+        guard !closesWithoutResponse else {
+            return fail("the client may not write to a topic, and has asked for no response")
+        }
         guard complete() else { return }
         session.complete(self, with: [])
     }
@@ -209,11 +222,14 @@ package final class Call: Caller {
     /// Number of the connection on this node.
     package var connectionNumber: UInt64 { session.connection.number }
 
-    /// Calls `action` when the connection ends, in place of an earlier one with this name. Returns false if there are too many.
-    package func atEndOfConnection(_ name: String, _ action: @escaping () -> Void) -> Bool { session.atEnd(name, action) }
+    /// Registers `action` to run when the connection closes, replacing any with the same name. Returns false if too
+    /// many are registered.
+    package func onConnectionClose(_ name: String, action: @escaping () -> Void) -> Bool {
+        session.addCloseHandler(name, action: action)
+    }
 
     /// Whether the call still needs a response and the connection can send one.
-    package var canBeAnswered: Bool { completedAt == nil && !session.isClosed }
+    package var canRespond: Bool { completedAt == nil && !session.isClosed }
 
     /// Ends the call; false if it had ended before.
     private func complete() -> Bool {
@@ -221,28 +237,29 @@ package final class Call: Caller {
         completedAt = shard.loop.now
         if onWake != nil { session.unparked(self) }
         onWake = nil
-        session.connection.memory.release(frameCount)
+        session.connection.memory.release(frameByteCount)
         return true
     }
 
-    /// Records how long the request took. Called once, when its response has left or cannot leave any more.
+    /// Records the request's latency. Called once, when the response has been sent or can no longer be sent.
     func recordTimes() {
         let now = shard.loop.now
-        guard now != arrivedAt, let completedAt else { return shard.counters.times.finishedAtOnce(kind, at: now) }
+        guard now != arrivedAt, let completedAt else { return shard.counters.times.finishedImmediately(kind, at: now) }
         let remote = waitingSince.map { completedAt - $0 } ?? .zero
         shard.counters.times.finished(
-            kind, queue: startedAt - arrivedAt, local: completedAt - startedAt - remote, remote: remote, send: now - completedAt)
+            kind, queue: startedAt - arrivedAt, local: completedAt - startedAt - remote, remote: remote,
+            send: now - completedAt)
     }
 
-    /// From now on the request waits for replicas, for records or for other clients.
-    package func waitsForOthers() { waitingSince = waitingSince ?? shard.loop.now }
+    /// Marks the start of the request's remote time: waiting for replicas, records or other clients.
+    package func markWaiting() { waitingSince = waitingSince ?? shard.loop.now }
 
-    // MARK: Work
+    // MARK: Processing time
 
-    /// A part of the work on the request begins.
+    /// Starts measuring processing time for the request quota.
     func startWork() { if isTimed, workStart == nil { workStart = shard.node.environment.clock.now } }
 
-    /// Ends it, and returns the time of all parts.
+    /// Stops measuring and returns the accumulated processing time.
     @discardableResult
     func stopWork() -> Duration {
         if let workStart { workTime += shard.node.environment.clock.now - workStart }
@@ -256,48 +273,55 @@ package final class Call: Caller {
         stopWork()
     }
 
-    /// Runs `work` on the pool, then `then` on the loop. The connection begins no later request before that.
-    package func runOnPoolInOrder<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {
+    /// Runs `work` on the thread pool, then `completion` on the loop. The connection begins no later request before
+    /// that.
+    package func runOnPoolInOrder<Result: Sendable>(
+        _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
+    ) {
         pauseConnection()
         runOnPool(work) { result in
-            then(result)
+            completion(result)
             self.resumeConnection()
         }
     }
 
-    /// The connection begins no later request until as many calls of `resumeConnection`.
+    /// Prevents later requests on the connection from starting until a matching `resumeConnection` call.
     package func pauseConnection() { session.pauseRequests() }
 
     package func resumeConnection() { session.resumeRequests() }
 
-    /// Runs `work` on the pool, then `then` on the loop. Later requests of the connection can begin meanwhile.
-    package func runOnPool<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {
+    /// Runs `work` on the thread pool, then `confinedCompletion` on the loop. Later requests of the connection can
+    /// begin meanwhile.
+    package func runOnPool<Result: Sendable>(
+        _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
+    ) {
         let loop = loop
         let clock = isTimed ? shard.node.environment.clock : nil
-        let completion = Confined(
+        let confinedCompletion = Confined(
             { (result: Result, time: Duration) in
                 self.workTime += time
-                then(result)
+                completion(result)
             }, to: loop)
         shard.node.environment.pool.run {
             let start = clock?.now
             let result = work()
             let time = start.flatMap { start in clock.map { $0.now - start } } ?? .zero
-            loop.post { completion.value(result, time) }
+            loop.post { confinedCompletion.value(result, time) }
         }
     }
 
     // MARK: Parking
 
-    /// Parks the request until its handler completes it. `onWake` runs if the connection closes or the node stops before that.
+    /// Parks the request until its handler completes it. `onWake` runs if the connection closes or the node stops
+    /// before that.
     package func park(_ onWake: @escaping (WakeReason) -> Void) {
         guard completedAt == nil, self.onWake == nil else { return }
-        waitsForOthers()
+        markWaiting()
         self.onWake = onWake
         session.parked(self)
     }
 
-    /// Wakes the parked request. One whose connection is closed is complete.
+    /// Wakes the parked request. A disconnect also completes the call.
     func endWait(_ reason: WakeReason) {
         guard let onWake else { return }
         self.onWake = nil
@@ -307,5 +331,7 @@ package final class Call: Caller {
 }
 
 extension Call: SingleAppendCaller {
-    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) { ProduceHandler.respond(to: append, outcome, self) }
+    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) {
+        ProduceHandler.respond(to: append, outcome: outcome, call: self)
+    }
 }

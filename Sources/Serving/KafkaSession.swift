@@ -1,11 +1,11 @@
-// Kafka's protocol on a connection: requests in, responses out in the order of the requests.
+// The Kafka protocol on one connection: reads requests and sends their responses in request order.
 //
-// Kafka handles one request of a connection at a time, so that each sees what the earlier ones did. This broker handles requests of some kinds
-// together where the responses cannot show the difference (`RequestQueue`). Every other request begins when all earlier ones have their
-// responses. The requests in flight are limited in number. At the limit, and while the peer does not read its responses, the connection reads
-// nothing.
+// Kafka handles one request per connection at a time, so each sees the effects of earlier ones. This broker runs some
+// requests concurrently where clients cannot observe the difference (`RequestQueue`). Any other request starts when the
+// earlier ones have completed. The connection stops reading when it reaches the limit on in-flight requests, and while
+// the peer is not reading its responses.
 //
-// Owner: the loop of its connection.
+// Owner: the connection's event loop.
 
 import Authorization
 import Basics
@@ -22,8 +22,8 @@ import Security
 import WireProtocol
 
 final class KafkaSession: Session {
-    private static let endingsMax = 100
-    private static let responsesKept = 16
+    private static let maxCloseHandlers = 100
+    private static let retainedResponseCapacity = 16
 
     let connection: Connection
     let transport: any Transport
@@ -31,7 +31,7 @@ final class KafkaSession: Session {
     private let kind: ListenerKinds
     /// Made for the first request, when the peer is known.
     private lazy var origin = Origin(transport, listener: connection.listener.name, kind: kind)
-    lazy var software = (transport as? LoginGate)?.software
+    lazy var software = (transport as? SaslServerTransport)?.software
     private var assembler: FrameAssembler
     /// Nil once the peer is known to be a broker or a client.
     private var brokerDetector: BrokerDetector? = BrokerDetector()
@@ -40,7 +40,7 @@ final class KafkaSession: Session {
     private var requests = RequestQueue()
     private struct Response {
         let call: Call
-        let pieces: [Outgoing]
+        let chunks: [Outgoing]
         let byteCount: Int
     }
 
@@ -50,47 +50,53 @@ final class KafkaSession: Session {
     private var firstSlot: UInt64 = 0
     /// Bytes of the responses in `responses`.
     private var responseByteCount = 0
-    /// Requests whose responses the transport has, but has not sent whole. `end` is the value of `handedOverByteCount` behind the response.
+    /// Requests whose responses are queued in the transport but not fully sent. `end` is the value of
+    /// `handedOverByteCount` after the response.
     private var unsent: [(call: Call, end: Int)] = []
-    /// Bytes of all responses that the transport got.
+    /// The total response bytes passed to the transport.
     private var handedOverByteCount = 0
-    /// What others do when the connection ends, by their names; nil for most connections.
-    private var endings: [String: () -> Void]?
+    /// Callbacks to run on close, by name; nil for most connections.
+    private var closeHandlers: [String: () -> Void]?
     /// Parked requests, such as a fetch that waits for records.
     private var parkedCalls: [Call] = []
-    /// What the client may do; nil until the first request, and on a node without an authorizer.
+    /// The client's permissions; nil until the first request, and on a node without an authorizer.
     private var access: ClientAccess?
-    /// Requests in flight that must finish their work on the pool before the next request begins.
+    /// Requests in flight that must finish their work on the thread pool before the next request begins.
     private var pauseCount = 0
     /// Set while `resume` runs, since the requests that it begins can call it again.
     private var isResuming = false
     /// Heartbeats since the last request of another kind.
-    private var heartbeatsInARow = 0
+    private var consecutiveHeartbeats = 0
     /// The last heartbeat, until it has its response.
     private var heartbeat: (slot: UInt64, frame: ByteSlice)?
     private var cachedHeartbeat: CachedHeartbeat?
-    /// The client id of the last request.
+    /// The client ID of the last request.
     private var clientId: String?
-    /// The login of the client has ended: the next request must begin another one (KIP-368).
-    private var isLoginOver = false
+    /// Whether the SASL session has expired, so the next request must start reauthentication (KIP-368).
+    private var isSaslSessionExpired = false
 
-    init(_ connection: Connection, _ shard: Shard, _ kind: ListenerKinds) {
-        (self.connection, self.shard, self.kind, receivedAt) = (connection, shard, kind, shard.loop.now)
-        assembler = FrameAssembler(lengthMax: shard.limits.requestBytesMax, buffers: shard.loop.buffers)
+    init(_ connection: Connection, shard: Shard, kind: ListenerKinds) {
+        self.connection = connection
+        self.shard = shard
+        self.kind = kind
+        receivedAt = shard.loop.now
+        assembler = FrameAssembler(maxLength: shard.limits.maxRequestBytes, buffers: shard.loop.buffers)
         let listener = connection.listener.name
-        guard let rules = shard.server.logins[listener] else {
+        guard let rules = shard.server.saslRules[listener] else {
             transport = connection.transport
             return
         }
-        let gate = LoginGate(connection.transport, listener: listener, rules, logger: shard.logger) { reader, header in
-            ApiVersionsHandler.frame(&reader, header, shard, kind)
+        let gate = SaslServerTransport(connection.transport, listener: listener, rules: rules, logger: shard.logger) {
+            reader, header in
+            ApiVersionsHandler.frame(&reader, header: header, shard: shard, kind: kind)
         }
         transport = gate
-        gate.onLogin = { mechanism, isAccepted in
-            shard.counters.count(LoginKind(listener: listener, mechanism: mechanism?.name ?? "other", isAccepted: isAccepted))
+        gate.onAuthentication = { mechanism, isAccepted in
+            shard.counters.count(
+                AuthenticationLabels(listener: listener, mechanism: mechanism?.name ?? "other", isAccepted: isAccepted))
         }
         gate.onSessionEnd = { [weak self] hasEnded in
-            self?.isLoginOver = hasEnded
+            self?.isSaslSessionExpired = hasEnded
             if hasEnded { shard.counters.countSessionEnd(at: listener) }
         }
     }
@@ -102,7 +108,8 @@ final class KafkaSession: Session {
     // MARK: Requests
 
     func receiveTarget() -> ReceiveTarget? {
-        connection.memory.hasRoom || assembler.awaitedCount > 0 ? assembler.receiveTarget() : connection.smallReceiveTarget()
+        connection.memory.hasCapacity || assembler.pendingFrameBytes > 0
+            ? assembler.receiveTarget() : connection.smallReceiveTarget()
     }
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
@@ -114,7 +121,7 @@ final class KafkaSession: Session {
         } catch {
             return reject(error)
         }
-        if assembler.awaitedCount > 0, connection.expect(assembler.awaitedCount) { adjustReading() }
+        if assembler.pendingFrameBytes > 0, connection.expect(assembler.pendingFrameBytes) { adjustReading() }
     }
 
     @inline(never)
@@ -122,12 +129,13 @@ final class KafkaSession: Session {
         guard let isBroker = brokerDetector?.isBroker(after: bytes) else { return }
         brokerDetector = nil
         guard isBroker, kind == .controller || origin.listener == shard.node.configuration.interBrokerListener,
-            shard.node.access?.client(origin.principal, host: origin.remoteAddress.host, shard.view.image).mayActAsBroker ?? true
+            shard.node.access?.client(origin.principal, host: origin.remoteAddress.host, image: shard.view.image)
+                .mayActAsBroker ?? true
         else { return }
         connection.markAsFromBroker()
     }
 
-    /// Closes a connection whose bytes are no frames of Kafka's protocol.
+    /// Closes a connection that sent an invalid Kafka frame.
     private func reject(_ failure: FrameAssembler.Failure) {
         let isFirst = firstSlot == 0 && responses.isEmpty && !requests.hasWaiting
         guard isFirst, case .tooLong(let length) = failure, let foreign = ForeignProtocol(length: length) else {
@@ -136,7 +144,8 @@ final class KafkaSession: Session {
                     + " use, or the client speaks another protocol")
         }
         shard.logger.warning(
-            "connection", foreign.explanation, [("peer", "\(origin.remoteAddress)"), ("listener", origin.listener)],
+            "connection", message: foreign.explanation,
+            fields: [("peer", "\(origin.remoteAddress)"), ("listener", origin.listener)],
             atMostEvery: .seconds(60))
         connection.end()
         if let response = foreign.response { transport.send(response) }
@@ -145,11 +154,11 @@ final class KafkaSession: Session {
 
     private func handleFrame(_ frame: ByteSlice) {
         guard !isClosed, !isDraining else { return }
-        guard !isLoginOver || LoginsHandler.mayFollowSession(frame) else {
+        guard !isSaslSessionExpired || ReauthenticationHandler.isAllowedAfterSessionExpiry(frame) else {
             return close("its login has ended, and the client has not logged in again")
         }
         connection.hold(frame.count)
-        guard !requests.hasWaiting, mayBegin, requests.admits(frame, shard.server) else {
+        guard !requests.hasWaiting, mayBegin, requests.admits(frame, server: shard.server) else {
             requests.append(frame, arrivedAt: receivedAt)
             if connection.isFromBroker { interruptFetches() }
             return adjustReading()
@@ -160,19 +169,22 @@ final class KafkaSession: Session {
         }
     }
 
-    /// What the client may do by the rules of now.
+    /// The client's permissions under the current ACLs.
     func access(for context: RequestContext) -> ClientAccess? {
         guard let settings = shard.node.access else { return nil }
         let view = shard.view
-        let access = self.access ?? settings.client(origin.principal, host: origin.remoteAddress.host, view.image)
+        let access =
+            self.access ?? settings.client(origin.principal, host: origin.remoteAddress.host, image: view.image)
         if access.endOffset != view.endOffset { access.update(view.image) }
-        access.begin(context.apiKey, correlationId: context.correlationId, clientId: context.clientId, listener: origin.listener)
+        access.begin(
+            context.apiKey, correlationId: context.correlationId, clientId: context.clientId, listener: origin.listener)
         if self.access == nil { self.access = access }
         return access
     }
 
-    /// The next heartbeat goes to its coordinator, since the client may have lost its rights.
-    func forgetHeartbeat() { cachedHeartbeat = nil }
+    /// Forces the next heartbeat to be authorized and sent to its coordinator, because the client may have lost its
+    /// permissions.
+    func invalidateCachedHeartbeat() { cachedHeartbeat = nil }
 
     /// Responds to a heartbeat without its coordinator, while the coordinator allows it.
     private func repeatHeartbeatResponse(to frame: ByteSlice) -> Bool {
@@ -183,7 +195,7 @@ final class KafkaSession: Session {
         shard.counters.bytesIn += frame.count
         trackHeartbeats(cachedHeartbeat.key)
         connection.memory.release(frame.count)
-        shard.counters.times.finishedAtOnce(.group, at: receivedAt)
+        shard.counters.times.finishedImmediately(.group, at: receivedAt)
         handOver(response.byteCount)
         transport.send(response)
         return true
@@ -191,8 +203,8 @@ final class KafkaSession: Session {
 
     /// Whether the limits of the connection let another request begin.
     private var mayBegin: Bool {
-        !connection.isMuted && pauseCount == 0 && responses.count < shard.limits.requestsPerConnectionMax
-            && responseByteCount + transport.unsentCount < Connection.unsentMax
+        !connection.isMuted && pauseCount == 0 && responses.count < shard.limits.maxRequestsPerConnection
+            && responseByteCount + transport.unsentCount < Connection.maxUnsentBytes
     }
 
     private func startRequest(_ frame: ByteSlice, arrivedAt: Instant, startedAt: Instant) {
@@ -214,17 +226,17 @@ final class KafkaSession: Session {
             clientId: header.clientId, origin: origin)
         let call = Call(
             context: context, shard: shard, session: self, slot: firstSlot + UInt64(responses.count),
-            frameCount: frame.count, arrivedAt: arrivedAt, startedAt: startedAt)
+            frameByteCount: frame.count, arrivedAt: arrivedAt, startedAt: startedAt)
         responses.append(nil)
-        requests.start(key, call.concurrency)
+        requests.start(key, concurrency: call.concurrency)
         shard.counters.bytesIn += frame.count
         trackHeartbeats(key)
-        if heartbeatsInARow > 0 { heartbeat = (call.slot, frame) }
-        shard.server.apis.handle(&reader, call)
+        if consecutiveHeartbeats > 0 { heartbeat = (call.slot, frame) }
+        shard.server.apis.handle(&reader, call: call)
     }
 
-    /// Begins the waiting requests that the limits allow, then reads or closes as the state asks. A request that gets its response
-    /// at once makes room, which can lead to another call for this connection: the first call does the work for both.
+    /// Starts as many queued requests as the limits allow, then adjusts reading or closes. A request that completes
+    /// synchronously frees capacity and can re-enter this method; the outer call does the work for both.
     func resume() {
         guard !isResuming else { return }
         isResuming = true
@@ -237,7 +249,7 @@ final class KafkaSession: Session {
         if isDraining, responses.isEmpty, !requests.hasWaiting { transport.closeAfterSending() }
     }
 
-    /// Reads while requests can begin as they arrive, and pauses else.
+    /// Reads only while new requests can start immediately.
     private func adjustReading() {
         connection.adjustReading(canTakeMore: !requests.hasWaiting && mayBegin, isIdle: requests.isEmpty)
     }
@@ -253,38 +265,40 @@ final class KafkaSession: Session {
         if !isClosed { resume() }
     }
 
-    /// Delay that a request may have on each way between loops: none, unless the client sends only heartbeats.
-    var postDelay: Duration { heartbeatsInARow >= 2 ? .milliseconds(50) : .zero }
+    /// How long each hop between event loops may be deferred. Zero unless the client sends only heartbeats.
+    var postDelay: Duration { consecutiveHeartbeats >= 2 ? .milliseconds(50) : .zero }
 
     /// Defers the events of a client that sends only heartbeats.
     private func trackHeartbeats(_ key: ApiKey) {
         switch key {
         case .heartbeat, .consumerGroupHeartbeat, .streamsGroupHeartbeat:
-            heartbeatsInARow += 1
-            if heartbeatsInARow == 2 { transport.setDeferred(true) }
+            consecutiveHeartbeats += 1
+            if consecutiveHeartbeats == 2 { transport.setDeferred(true) }
         default:
-            guard heartbeatsInARow > 0 else { return }
-            heartbeatsInARow = 0
+            guard consecutiveHeartbeats > 0 else { return }
+            consecutiveHeartbeats = 0
             transport.setDeferred(false)
         }
     }
 
     // MARK: Responses
 
-    /// Keeps `pieces`, the response to the heartbeat `call`, for the next heartbeats that are equal.
-    func cacheHeartbeatResponse(_ lease: HeartbeatLease, _ pieces: [Outgoing], of call: Call) {
+    /// Keeps `chunks`, the response to the heartbeat `call`, for the next heartbeats that are equal.
+    func cacheHeartbeatResponse(_ lease: HeartbeatLease, chunks: [Outgoing], of call: Call) {
         guard !isClosed, let heartbeat, heartbeat.slot == call.slot else { return }
-        guard heartbeat.frame.count <= CachedHeartbeat.requestMax else { return }
-        cachedHeartbeat = CachedHeartbeat(pieces, to: heartbeat.frame, call.context.apiKey, lease)
+        guard heartbeat.frame.count <= CachedHeartbeat.maxRequestBytes else { return }
+        cachedHeartbeat = CachedHeartbeat(chunks, to: heartbeat.frame, key: call.context.apiKey, lease: lease)
     }
 
     /// Sends the response to `call` as soon as all earlier requests have theirs. Each call completes once.
-    func complete(_ call: Call, with pieces: [Outgoing]) {
-        guard !isClosed, call.slot >= firstSlot, call.slot - firstSlot < responses.count else { return call.recordTimes() }
+    func complete(_ call: Call, with chunks: [Outgoing]) {
+        guard !isClosed, call.slot >= firstSlot, call.slot - firstSlot < responses.count else {
+            return call.recordTimes()
+        }
         if heartbeat?.slot == call.slot { heartbeat = nil }
         requests.finish(call.concurrency)
-        let byteCount = pieces.byteCount
-        responses[Int(call.slot - firstSlot)] = Response(call: call, pieces: pieces, byteCount: byteCount)
+        let byteCount = chunks.byteCount
+        responses[Int(call.slot - firstSlot)] = Response(call: call, chunks: chunks, byteCount: byteCount)
         responseByteCount += byteCount
         if call.slot == firstSlot { shard.loop.runNext { self.sendResponses() } }
     }
@@ -292,14 +306,15 @@ final class KafkaSession: Session {
     /// Sends the responses that no earlier request holds up.
     private func sendResponses() {
         guard !isClosed else { return }
-        var (ready, byteCount) = (0, 0)
+        var ready = 0
+        var byteCount = 0
         while ready < responses.count, let count = responses[ready]?.byteCount {
             ready += 1
             byteCount += count
         }
         responseByteCount -= byteCount
         handOver(byteCount)
-        if byteCount > 0 { transport.send(pieces(ofFirst: ready)) }
+        if byteCount > 0 { transport.send(chunks(ofFirst: ready)) }
         // If the connection has closed, `end` has recorded the times of its requests.
         guard !isClosed else { return }
         var end = handedOverByteCount - byteCount
@@ -311,10 +326,10 @@ final class KafkaSession: Session {
         firstSlot += UInt64(ready)
         if ready < responses.count {
             responses.removeFirst(ready)
-        } else if responses.capacity > KafkaSession.responsesKept {
+        } else if responses.capacity > KafkaSession.retainedResponseCapacity {
             responses = []
         } else {
-            // The next requests need the memory again. `removeAll` takes longer for so few.
+            // Keep the capacity for later requests. `removeAll` is slower for so few elements.
             for _ in 0..<ready { responses.removeLast() }
         }
         resume()
@@ -326,15 +341,17 @@ final class KafkaSession: Session {
         connection.countSent(byteCount, at: shard.loop.now)
     }
 
-    private func pieces(ofFirst count: Int) -> [Outgoing] {
-        if count == 1, let only = responses[0] { return only.pieces }
-        return responses[..<count].flatMap { $0?.pieces ?? [] }
+    private func chunks(ofFirst count: Int) -> [Outgoing] {
+        if count == 1, let only = responses[0] { return only.chunks }
+        return responses[..<count].flatMap { $0?.chunks ?? [] }
     }
 
-    /// Records the times of a request whose response the transport got, as soon as that has sent it. Of many small responses to a client
-    /// that reads none, the later ones count as sent.
+    /// Records a request's latency once the transport has sent its response. To bound memory when a client does not
+    /// read, responses beyond the limit are treated as sent.
     private func recordTimes(of call: Call, end: Int) {
-        if transport.unsentCount == 0 || unsent.count >= shard.limits.requestsPerConnectionMax { return call.recordTimes() }
+        if transport.unsentCount == 0 || unsent.count >= shard.limits.maxRequestsPerConnection {
+            return call.recordTimes()
+        }
         unsent.append((call, end))
     }
 
@@ -352,13 +369,14 @@ final class KafkaSession: Session {
     // MARK: Parked requests
 
     func parked(_ call: Call) {
-        // Those that waited when the node began to stop have their responses. A later one would hold up the stop.
+        // Parked requests were woken when shutdown began. Parking another would delay the shutdown.
         guard !isDraining else { return shard.loop.runNext { call.endWait(.nodeStopping) } }
         parkedCalls.append(call)
         if requests.hasWaiting, connection.isFromBroker { interruptFetches() }
     }
 
-    /// A follower that has a new partition sends a request behind its parked fetch, so that it can fetch again at once.
+    /// Wakes parked fetches. A follower with a new partition queues a request behind its parked fetch so that it can
+    /// refetch immediately.
     private func interruptFetches() {
         shard.loop.runNext { [self] in
             let fetches = parkedCalls.filter { $0.context.apiKey == .fetch }
@@ -369,26 +387,29 @@ final class KafkaSession: Session {
 
     func unparked(_ call: Call) { parkedCalls.removeAll { $0 === call } }
 
-    private func endWaits(_ reason: WakeReason) {
+    private func wakeParkedCalls(_ reason: WakeReason) {
         let calls = parkedCalls
         parkedCalls = []
         for call in calls { call.endWait(reason) }
     }
 
-    // MARK: End
+    // MARK: Closing
 
-    /// Calls `action` when the connection ends, in place of an earlier one with this name. Returns false if there are too many.
-    func atEnd(_ name: String, _ action: @escaping () -> Void) -> Bool {
-        guard endings?[name] != nil || endings?.count ?? 0 < KafkaSession.endingsMax else { return false }
-        endings = endings ?? [:]
-        endings?[name] = action
+    /// Registers `action` to run when the connection closes, replacing any with the same name. Returns false if too
+    /// many are registered.
+    func addCloseHandler(_ name: String, action: @escaping () -> Void) -> Bool {
+        guard closeHandlers?[name] != nil || closeHandlers?.count ?? 0 < KafkaSession.maxCloseHandlers else {
+            return false
+        }
+        closeHandlers = closeHandlers ?? [:]
+        closeHandlers?[name] = action
         return true
     }
 
     /// Responds to all requests that have arrived, then closes.
     func drain() {
         resume()
-        endWaits(.nodeStopping)
+        wakeParkedCalls(.nodeStopping)
     }
 
     private func close(_ reason: String) { connection.close(reason) }
@@ -396,18 +417,20 @@ final class KafkaSession: Session {
     func closed(_ reason: CloseReason) { connection.end() }
 
     func end() {
-        (heartbeat, cachedHeartbeat) = (nil, nil)
+        heartbeat = nil
+        cachedHeartbeat = nil
         for call in responses.compactMap({ $0?.call }) + unsent.map(\.call) { call.recordTimes() }
-        (responses, unsent) = ([], [])
+        responses = []
+        unsent = []
         connection.memory.release(requests.waitingByteCount)
         requests = RequestQueue()
-        endWaits(.disconnected)
-        for ending in (endings ?? [:]).sorted(by: { $0.key < $1.key }) { ending.value() }
-        endings = nil
+        wakeParkedCalls(.disconnected)
+        for ending in (closeHandlers ?? [:]).sorted(by: { $0.key < $1.key }) { ending.value() }
+        closeHandlers = nil
     }
 }
 
-/// The requests of one connection without a response, and which of them may be in flight together.
+/// A connection's queued and in-flight requests, and the rules for which may run concurrently.
 private struct RequestQueue: ~Copyable {
     /// Waiting requests in the order in which they arrived; those before `head` have begun.
     private var frames: [(frame: ByteSlice, arrivedAt: Instant)] = []
@@ -432,19 +455,24 @@ private struct RequestQueue: ~Copyable {
 
     /// Removes and returns the oldest waiting request; nil if there is none, or if it may not begin yet.
     mutating func next(_ server: Server) -> (frame: ByteSlice, arrivedAt: Instant)? {
-        guard hasWaiting, admits(frames[head].frame, server) else { return nil }
+        guard hasWaiting, admits(frames[head].frame, server: server) else { return nil }
         let (frame, arrivedAt) = frames[head]
         // The array must not keep the memory of requests that have begun.
         frames[head].frame = .empty
         head += 1
         waitingByteCount -= frame.count
-        if head == frames.count { (frames, head) = ([], 0) }
+        if head == frames.count {
+            frames = []
+            head = 0
+        }
         return (frame, arrivedAt)
     }
 
-    /// Whether the request in `frame` may begin now. A frame with an unknown API may: the connection closes at it.
-    func admits(_ frame: ByteSlice, _ server: Server) -> Bool {
-        guard orderedCount > 0, frame.count >= 2, let next = ApiKey(rawValue: frame.load(Int16.self, at: 0)) else { return true }
+    /// Whether the request in `frame` may start now. An unknown API is admitted, and then closes the connection.
+    func admits(_ frame: ByteSlice, server: Server) -> Bool {
+        guard orderedCount > 0, frame.count >= 2, let next = ApiKey(rawValue: frame.load(Int16.self, at: 0)) else {
+            return true
+        }
         switch server.apis.traits(of: next).concurrency {
         case .nothing: return false
         case .sameApi: return next == key
@@ -454,12 +482,13 @@ private struct RequestQueue: ~Copyable {
     }
 
     /// A request of the API `started` is in flight from now on.
-    mutating func start(_ started: ApiKey, _ concurrency: Api.Concurrency) {
+    mutating func start(_ started: ApiKey, concurrency: Api.Concurrency) {
         if concurrency == .anything {
             unorderedCount += 1
         } else {
             orderedCount += 1
-            (key, self.concurrency) = (started, concurrency)
+            key = started
+            self.concurrency = concurrency
         }
     }
 

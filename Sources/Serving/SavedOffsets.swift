@@ -1,6 +1,6 @@
-// The offsets that the groups of this node's coordinators have reached, as JSON for the bucket: one text for each partition of
-// `__consumer_offsets` and of `__share_group_state`, with entries of group, topic, partition and offset. Entries of topic
-// and ID tell a topic from a deleted one with the same name.
+// Exports the group offsets of this node's coordinators as JSON for the tiered storage bucket. There is one object per
+// partition of `__consumer_offsets` and `__share_group_state`, with [group, topic, partition, offset] entries.
+// Additional [topic, ID] entries distinguish a topic from a deleted one with the same name.
 
 import Basics
 import Bytes
@@ -16,17 +16,19 @@ import Replicas
 import Shares
 
 extension Server {
-    /// `then` runs in the loop of `context`, and gets the texts by the names of their objects.
-    func savedOffsets(in context: LoopContext, then: @escaping ([String: String]) -> Void) {
-        let (back, image, pool) = (Confined(then, to: context.loop), context.view.image, node.environment.pool)
-        askShards { shard in
+    /// Completes on the loop of `context` with the JSON documents by object name.
+    func savedOffsets(in context: LoopContext, completion: @escaping ([String: String]) -> Void) {
+        let back = Confined(completion, to: context.loop)
+        let image = context.view.image
+        let pool = node.environment.pool
+        queryShards { shard in
             let groupNames = shard.groups.activePartitions.map { "offsets/groups-\($0)" }
             let shareNames = shard.shares.coordinators.activePartitions.map { "offsets/shares-\($0)" }
             return (
                 offsets: shard.groups.samples.map(\.offsets), states: shard.shares.coordinators.states,
                 names: groupNames + shareNames
             )
-        } _: { parts in
+        } completion: { parts in
             pool.run {
                 var saved = SavedOffsets(image: image)
                 for name in parts.flatMap(\.names) { saved.entries[name] = [] }
@@ -34,7 +36,7 @@ extension Server {
                     for store in part.offsets { saved.add(store) }
                     for states in part.states { saved.add(states) }
                 }
-                back.confinement.post { [texts = saved.texts] in back.value(texts) }
+                back.confinement.post { [documents = saved.documents] in back.value(documents) }
             }
         }
     }
@@ -65,14 +67,17 @@ private struct SavedOffsets {
         }
     }
 
-    var texts: [String: String] {
+    var documents: [String: String] {
         entries.mapValues { entries in
             let sorted = entries.sorted { ($0.group, $0.partition) < ($1.group, $1.partition) }
             let offsets = sorted.map { Json.array([.string($0), .string($1.topic), .int($1.partition), .int($2)]) }
             let ids = Set(entries.map(\.partition.topic)).sorted().map { name -> Json in
                 let topicId = image.topicIds[name] ?? .zero
                 return .array([
-                    .string(name), .string("\(TieringConfiguration.id(image.configuration(.topic, name), topicId) ?? topicId)"),
+                    .string(name),
+                    .string(
+                        "\(TieringConfiguration.id(image.configuration(.topic, name: name), topicId: topicId) ?? topicId)"
+                    ),
                 ])
             }
             return Json.array(offsets + ids).text

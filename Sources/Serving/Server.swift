@@ -1,4 +1,4 @@
-// What a node has for Kafka's protocol: its listeners, the quotas of clients, and one `Shard` per event loop.
+// A node's Kafka protocol server: its listeners, client quotas, and one `Shard` per event loop.
 
 package import Basics
 import ClusterImage
@@ -19,14 +19,14 @@ package import Telemetry
 import Transactions
 package import WireProtocol
 
-/// Any thread may call.
+/// Thread-safe.
 package final class Server: Sendable {
     package let node: NodeContext
     package let replicas: ReplicaService
     package let bucket: any Bucket
     let apis: ApiTable
-    /// The logins of the listeners that have them, by name.
-    let logins: [String: LoginRules]
+    /// The SASL configuration by listener name.
+    let saslRules: [String: SaslListenerSettings]
     let sampleHistory = SampleHistory()
     /// The metrics that clients push.
     package let telemetry = Mutex(TelemetryTable())
@@ -36,27 +36,36 @@ package final class Server: Sendable {
     let shareLoops: ShareLoops
     let delayLoops: PerLoop<LoopDelays>
     let quotas: SharedQuotas
-    /// The longest time that the quota of requests makes a client wait.
-    let requestDelayMax: Duration
+    /// The maximum throttle time under the request quota.
+    let maxRequestDelay: Duration
     private let shards: PerLoop<Shard>
     private let openAddresses = Mutex([SocketAddress]())
 
     package init(
-        _ replicas: ReplicaService, _ listeners: Listeners, apis: ApiTable, logins: [String: LoginRules], bucket: any Bucket
+        _ replicas: ReplicaService, listeners: Listeners, apis: ApiTable, saslRules: [String: SaslListenerSettings],
+        bucket: any Bucket
     ) {
         self.bucket = bucket
-        (node, self.replicas, self.listeners, self.apis, self.logins) = (replicas.node, replicas, listeners, apis, logins)
+        node = replicas.node
+        self.replicas = replicas
+        self.listeners = listeners
+        self.apis = apis
+        self.saslRules = saslRules
         let count = node.environment.loops.count
-        (shards, shareLoops, delayLoops) = (PerLoop(count: count), ShareLoops(count: count), PerLoop(count: count))
-        (groupDrivers, transactionDrivers) = (PerLoop(count: count), PerLoop(count: count))
+        shards = PerLoop(count: count)
+        shareLoops = ShareLoops(count: count)
+        delayLoops = PerLoop(count: count)
+        groupDrivers = PerLoop(count: count)
+        transactionDrivers = PerLoop(count: count)
         quotas = SharedQuotas(node.configuration.quotaWindow)
-        requestDelayMax = .seconds(Int64(node.configuration.int("quota.window.size.seconds")))
+        maxRequestDelay = .seconds(Int64(node.configuration.int("quota.window.size.seconds")))
     }
 
-    /// Creates the shard of each loop; `completion` runs inside the controller's loop when all exist. `equip` gets the share groups
-    /// and the delayed records of the loop of the queues.
+    /// Creates each loop's shard, then runs `completion` on the controller's loop. `configureQueueLoop` receives the
+    /// share group and delayed delivery services of the queue loop.
     package func makeShards(
-        equip: @escaping @Sendable (LocalShareGroups, LoopDelays) -> Void, _ completion: @escaping @Sendable () -> Void
+        configureQueueLoop: @escaping @Sendable (LocalShareGroups, LoopDelays) -> Void,
+        completion: @escaping @Sendable () -> Void
     ) {
         let loops = node.environment.loops
         let limits = Limits(node.configuration, memory: node.environment.memoryBytes)
@@ -65,15 +74,15 @@ package final class Server: Sendable {
             loop.post {
                 let shard = Shard(loop: loop, server: self, limits: limits)
                 self.shards.set(shard, in: loop)
-                if loop.index == loops.count - 1 { equip(shard.shares, shard.delays) }
+                if loop.index == loops.count - 1 { configureQueueLoop(shard.shares, shard.delays) }
                 self.replicas.addViewer(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }
         }
     }
 
-    /// The share groups in the loop of the queues.
-    package var queueGroups: Confined<LocalShareGroups> { shareLoops.ofQueues }
+    /// The share groups on the queue loop.
+    package var queueGroups: Confined<LocalShareGroups> { shareLoops.onQueueLoop }
 
     // MARK: Listening
 
@@ -89,7 +98,7 @@ package final class Server: Sendable {
             let advertised = configuration.brokerEndpoints.first { $0.name == listener.name } ?? listener
             endpoints.append(
                 RegisterBrokerRecord.BrokerEndpoint(
-                    name: listener.name, host: advertised.isEverywhere ? "localhost" : advertised.host,
+                    name: listener.name, host: advertised.isWildcard ? "localhost" : advertised.host,
                     port: advertised.port == 0 ? port : advertised.port, securityProtocol: listener.protocolId))
         }
         return endpoints
@@ -97,16 +106,19 @@ package final class Server: Sendable {
 
     /// Opens the listener and returns its port.
     private func open(_ listener: Listener) throws(StartFailure) -> UInt16 {
-        let (name, configuration) = (listener.name, node.configuration)
+        let name = listener.name
+        let configuration = node.configuration
         let kind: ListenerKinds = configuration.controllerListenerNames.contains(name) ? .controller : .broker
         let isForBrokers = configuration.interBrokerListener == name && configuration.brokerListeners.count > 1
-        let entrance = Entrance(
-            name, for: kind == .controller ? .controllers : isForBrokers ? .brokers : .clients, closesIdleConnections: true
+        let descriptor = ListenerDescriptor(
+            name, for: kind == .controller ? .controllers : isForBrokers ? .brokers : .clients,
+            closesIdleConnections: true
         ) {
-            KafkaSession($0, self.shards[$0.owner.loop.index].value, kind)
+            KafkaSession($0, shard: self.shards[$0.owner.loop.index].value, kind: kind)
         }
         let address = try listeners.open(
-            entrance, as: kind == .controller ? .controller : .kafka, for: listener, at: configuration.address(of: listener),
+            descriptor, as: kind == .controller ? .controller : .kafka, for: listener,
+            at: configuration.address(of: listener),
             on: node.network(of: name))
         openAddresses.withLock { $0.append(address) }
         return address.port
@@ -115,20 +127,20 @@ package final class Server: Sendable {
     /// Addresses of the open listeners, with their real ports.
     package var addresses: [SocketAddress] { openAddresses.withLock { $0 } }
 
-    /// Calls `ask` inside each event loop, then `completion` inside one of them with all results, in any order.
-    package func askShards<Value: Sendable>(
-        _ ask: @escaping @Sendable (Shard) -> Value, _ completion: @escaping @Sendable ([Value]) -> Void
+    /// Runs `query` on each event loop, then `completion` on one of them with all results.
+    package func queryShards<Value: Sendable>(
+        _ query: @escaping @Sendable (Shard) -> Value, completion: @escaping @Sendable ([Value]) -> Void
     ) {
         let shards = shards.all
         let results = ResultCollector<Value>(count: shards.count)
         for (index, shard) in shards.enumerated() {
             shard.confinement.post {
-                if let all = results.set(ask(shard.value), at: index) { completion(all) }
+                if let all = results.set(query(shard.value), at: index) { completion(all) }
             }
         }
     }
 
-    // MARK: Stop
+    // MARK: Shutdown
 
     /// Responds to all requests in flight and closes all connections; `completion` runs inside the controller's loop.
     package func close(_ completion: @escaping @Sendable () -> Void) {

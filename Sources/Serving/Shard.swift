@@ -1,6 +1,6 @@
-// What one loop of the broker holds: its connections, its view of the cluster, its fetch sessions and counters.
+// The broker state of one event loop: its connections, cluster view, fetch sessions and counters.
 //
-// Owner: the loop. Nothing here is touched by another thread; messages come by mailbox.
+// Owner: the event loop. Other threads never access this state; they post work to the loop.
 
 import Access
 import Basics
@@ -22,23 +22,23 @@ import Tiering
 
 /// Limits from the node's configuration.
 package struct Limits: Sendable {
-    let requestBytesMax: Int
-    let requestsPerConnectionMax: Int
-    package let fetchBytesMax: Int
-    let fetchSessionsMax: Int
-    package let describedPartitionsMax: Int
+    let maxRequestBytes: Int
+    let maxRequestsPerConnection: Int
+    package let maxFetchBytes: Int
+    let maxFetchSessions: Int
+    package let maxDescribedPartitions: Int
 
     /// `memory` is the number of bytes that the process may use.
     init(_ node: NodeConfiguration, memory: Int) {
-        requestBytesMax = min(node.int("socket.request.max.bytes"), memory / 2)
-        requestsPerConnectionMax = node.int("queued.max.requests")
-        fetchBytesMax = node.int("fetch.max.bytes")
-        fetchSessionsMax = node.int("max.incremental.fetch.session.cache.slots")
-        describedPartitionsMax = node.int("max.request.partition.size.limit")
+        maxRequestBytes = min(node.int("socket.request.max.bytes"), memory / 2)
+        maxRequestsPerConnection = node.int("queued.max.requests")
+        maxFetchBytes = node.int("fetch.max.bytes")
+        maxFetchSessions = node.int("max.incremental.fetch.session.cache.slots")
+        maxDescribedPartitions = node.int("max.request.partition.size.limit")
     }
 }
 
-/// It has no extensions: what a loop can do is what these parts can do.
+/// Holds an event loop's components. Behavior belongs in the components, not in extensions of this class.
 package final class Shard {
     package let loop: any EventLoop
     package let server: Server
@@ -49,35 +49,40 @@ package final class Shard {
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
     package let delays: LoopDelays
-    /// Only the first loop of a broker has it.
+    /// Set only on a broker's first loop.
     private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.
     private let fetchers: ReplicaFetchers
     var sessions: FetchSessions
-    /// Which quotas clients have.
-    private(set) var limited: LimitedKinds
+    /// The quota types that are configured.
+    private(set) var activeQuotas: LimitedKinds
     var counters = LoopCounters()
-    /// The block of the last short response, for the next one.
-    var spareBlock = Memory(capacity: 0)
+    /// The buffer of the last fast-path response, kept for reuse.
+    var spareBuffer = Memory(capacity: 0)
 
     init(loop: any EventLoop, server: Server, limits: Limits) {
-        (self.loop, self.server, self.limits) = (loop, server, limits)
-        context = LoopContext(loop, server.replicas)
-        connections = LoopConnections(loop, server.listeners)
+        self.loop = loop
+        self.server = server
+        self.limits = limits
+        context = LoopContext(loop, replicas: server.replicas)
+        connections = LoopConnections(loop, listeners: server.listeners)
         groups = GroupCoordinators(context, among: server.groupDrivers)
-        transactions = TransactionCoordinators(context, groups, among: server.transactionDrivers)
-        shares = LocalShareGroups(context, groups, among: server.shareLoops)
+        transactions = TransactionCoordinators(context, groups: groups, among: server.transactionDrivers)
+        shares = LocalShareGroups(context, groupCoordinators: groups, among: server.shareLoops)
         delays = LoopDelays(context, among: server.delayLoops)
         tiering =
             loop.index > 0 || !server.node.configuration.isBroker
-            ? nil : BucketService(context, server.bucket) { [context] in server.savedOffsets(in: context, then: $0) }
+            ? nil
+            : BucketService(context, store: server.bucket) { [context] in
+                server.savedOffsets(in: context, completion: $0)
+            }
         fetchers = ReplicaFetchers(loop: loop, service: server.replicas)
-        sessions = FetchSessions(max: limits.fetchSessionsMax / server.node.environment.loops.count)
-        limited = LimitedKinds(context.view.image.quotas)
+        sessions = FetchSessions(max: limits.maxFetchSessions / server.node.environment.loops.count)
+        activeQuotas = LimitedKinds(context.view.image.quotas)
         if loop.index == 0 { server.quotas.setRules(context.view.image.quotas) }
-        loop.observeTurns { [self] start, end in
+        loop.observeIterations { [self] start, end in
             counters.busyNanoseconds += end.nanoseconds - start.nanoseconds
-            counters.times.turnEnded(start, end)
+            counters.times.iterationEnded(start, end: end)
         }
     }
 
@@ -89,11 +94,12 @@ package final class Shard {
     /// Applies a newer view.
     func updateView(_ view: ClusterView) {
         if node.access != nil, view.image.accessRules.revision != self.view.image.accessRules.revision {
-            for case let session as KafkaSession in connections.sessions { session.forgetHeartbeat() }
+            for case let session as KafkaSession in connections.sessions { session.invalidateCachedHeartbeat() }
         }
         context.view = view
-        limited = LimitedKinds(view.image.quotas)
-        // Messages to one loop keep their order, so that the last rules are the newest.
+        activeQuotas = LimitedKinds(view.image.quotas)
+        // Only one loop updates the shared quotas. It receives views in order, so older rules never overwrite newer
+        // ones.
         if loop.index == 0 { server.quotas.setRules(view.image.quotas) }
         fetchers.updateView(view)
         groups.updateView()
@@ -103,11 +109,12 @@ package final class Shard {
         tiering?.updateView()
     }
 
-    /// What the metrics tell of this loop.
+    /// A snapshot of this loop's metrics.
     var sample: LoopSample {
         var counters = counters
-        counters.times = counters.times.withoutTurn(from: loop.now)
-        (counters.connectionsAccepted, counters.delayedConnections) = (connections.acceptedCount, connections.delayedCount)
+        counters.times = counters.times.excludingIteration(from: loop.now)
+        counters.connectionsAccepted = connections.acceptedCount
+        counters.delayedConnections = connections.delayedCount
         counters.refusedConnections = connections.refusedCounts
         var sample = LoopSample(
             index: loop.index, counters: counters, connections: connections.counts, requestBytes: connections.heldBytes,

@@ -1,5 +1,5 @@
-// The records of dead letters (KIP-1191). Their headers say which record was given up, and why. The settings of the group decide
-// whether they have its content, too.
+// Encodes dead letters (KIP-1191). Their headers identify the original record and why it was dead-lettered. A group
+// setting decides whether they also carry its key, value and headers.
 
 import Basics
 import Bytes
@@ -7,11 +7,11 @@ import Log
 import Records
 import WireProtocol
 
-/// Encodes dead letters. Any thread may call.
+/// Safe to use from any thread.
 struct DeadLetterBatch: Sendable {
-    /// Bytes of a batch with several letters, whatever its topic allows.
-    private static let bytesMax = 1 << 20
-    /// Room for the header of the batch.
+    /// Size limit of a batch with several records, even if the topic allows more.
+    private static let maxBytes = 1 << 20
+    /// Bytes reserved for the batch header.
     private static let overhead = 100
 
     let log: PartitionLog
@@ -23,7 +23,7 @@ struct DeadLetterBatch: Sendable {
     let cause: DeadLetterCause
     let copiesRecords: Bool
     let isCommittedOnly: Bool
-    let bytesMax: Int
+    let maxBytes: Int
     let time: Timestamp
 
     private struct Content {
@@ -36,9 +36,9 @@ struct DeadLetterBatch: Sendable {
         /// Nil if none of the offsets has a record.
         var records: RecordsField?
         var count: Int
-        /// The last offset that needs no further letter.
+        /// The last source offset that this batch covers.
         var last: Int64
-        /// The first record whose letter has no content, since the topic takes no letter of its size.
+        /// The first record whose content was left out because it exceeds the topic's size limit.
         var omitted: Int64?
     }
 
@@ -51,51 +51,57 @@ struct DeadLetterBatch: Sendable {
         }
     }
 
-    /// Returns the letters for the first records of the range, as many as fit into a batch. Throws if records cannot be read now, but
-    /// perhaps later.
+    /// Encodes as many records from the start of the range as fit into one batch. Throws on a read error that may be
+    /// temporary.
     private func encode() throws(StorageError) -> Encoded {
-        let limit = min(bytesMax, DeadLetterBatch.bytesMax) - DeadLetterBatch.overhead
+        let limit = min(maxBytes, DeadLetterBatch.maxBytes) - DeadLetterBatch.overhead
         var builder = RecordBatchBuilder()
-        var (omitted, count) = (Int64?.none, 0)
-        // What no member has had may be no record, but the end of a transaction, or part of an aborted one.
+        var omitted: Int64?
+        var count = 0
+        // An offset that was never delivered may be a transaction marker or an aborted record.
         let mayBeNoRecord = deliveryCount == 0
-        var (last, next) = (range.lowerBound, range.lowerBound)
+        var last = range.lowerBound
+        var next = range.lowerBound
         var contents: [Int64: Content] = [:]
         var readEnd = range.lowerBound
         while next <= range.upperBound {
             if copiesRecords || mayBeNoRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
             guard contents[next] != nil || !mayBeNoRecord else {
-                (last, next) = (next, next + 1)
+                last = next
+                next += 1
                 continue
             }
             var content = (copiesRecords ? contents[next] : nil) ?? Content(key: nil, value: nil, headers: [])
             var headers = content.headers + provenance(of: next)
-            var size = RecordBatchBuilder.sizeMax(key: content.key, value: content.value, headers: headers)
-            if size > bytesMax - DeadLetterBatch.overhead {
+            var size = RecordBatchBuilder.maxSize(key: content.key, value: content.value, headers: headers)
+            if size > maxBytes - DeadLetterBatch.overhead {
                 omitted = omitted ?? next
-                // The topic takes no record of this size: the letter only names it.
+                // Too large for the dead-letter topic, so write only the reference.
                 content = Content(key: nil, value: nil, headers: [])
                 headers = provenance(of: next)
-                size = RecordBatchBuilder.sizeMax(key: nil, value: nil, headers: headers)
+                size = RecordBatchBuilder.maxSize(key: nil, value: nil, headers: headers)
             }
-            // The first letter may have all bytes that the topic allows.
+            // The first record may use the topic's whole size limit.
             guard count == 0 || builder.byteCount + size <= limit else { break }
             builder.append(timestamp: time, key: content.key, value: content.value, headers: headers)
-            (last, next, count) = (next, next + 1, count + 1)
+            last = next
+            next += 1
+            count += 1
         }
         let records = count == 0 ? nil : RecordsField.bytes((try? builder.finish()) ?? .empty)
         return Encoded(records: records, count: count, last: last, omitted: omitted.flatMap { $0 <= last ? $0 : nil })
     }
 
-    /// Reads the records of the batches from `offset` on, and returns the offset after them. The letters of deleted and damaged
-    /// records have no content.
+    /// Reads the batches from `offset` on, and returns their records and end offset. Deleted and damaged records are
+    /// omitted.
     private func read(from offset: Int64) throws(StorageError) -> (contents: [Int64: Content], end: Int64) {
         let limit = range.upperBound + 1
         let batches: [LoggedBatch]
         do throws(LogReadError) {
             batches = try log.batches(
-                from: Offset(offset), limit: Offset(limit), recordsMax: Int(limit - offset), bytesMax: DeadLetterBatch.bytesMax,
-                .mayBlock)
+                from: Offset(offset), limit: Offset(limit), maxRecords: Int(limit - offset),
+                maxBytes: DeadLetterBatch.maxBytes,
+                wait: .mayBlock)
         } catch {
             switch error {
             case .storage(.file(let error)): throw .file(error)
@@ -108,7 +114,7 @@ struct DeadLetterBatch: Sendable {
         let end = batches.last?.header.nextOffset ?? Offset(offset + 1)
         let mayBeAborted = isCommittedOnly && batches.contains(where: \.header.isTransactional)
         let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
-        for batch in batches where !batch.isVoid(by: aborted) {
+        for batch in batches where !batch.isSkipped(by: aborted) {
             let content: RecordBatch
             do throws(StorageError) {
                 content = try batch.read()
@@ -125,7 +131,7 @@ struct DeadLetterBatch: Sendable {
         return (contents, end.rawValue)
     }
 
-    /// A dead letter does not expire, nor does the record when it is brought back.
+    /// Renames the TTL header, so that neither the dead letter nor a redriven copy expires.
     private func withoutTtl(_ header: RecordHeader) -> RecordHeader {
         header.key == RecordTraits.ttlHeader ? RecordHeader(key: "__dlq.errors.ttl", value: header.value) : header
     }

@@ -1,7 +1,7 @@
-// Writes records that are given up to the dead-letter topic of their group, one request after the other. Only then are they archived: while
-// the topic takes nothing they keep their places in the window, and the writer tries again.
+// Writes a share partition's undeliverable records to its group's dead-letter topic, one request at a time. Records are
+// archived only after the write succeeds. Until then they count against the in-flight limit, and the writer retries.
 //
-// Owner: the loop of the group.
+// Owner: the group's loop.
 
 import Basics
 import Channel
@@ -16,23 +16,22 @@ import Replicas
 import Replication
 import WireProtocol
 
-final class DeadLetters {
-    /// Records of one request.
-    private static let countMax = 500
-    /// The key of a group that names its topic.
-    static let nameKey = "errors.deadletterqueue.topic.name"
+final class DeadLetterWriter {
+    /// Records per request.
+    private static let maxCount = 500
+    /// The group setting that names the dead-letter topic.
+    static let topicSetting = "errors.deadletterqueue.topic.name"
 
-    /// The owner of this writer. Closures that wait for a response have references of their own, so that it exists until they
-    /// run.
+    /// Owns this writer. Pending callbacks capture it strongly, to keep it alive.
     private unowned let partition: SharePartitionLeader
     /// An attempt, or the delay after it, is in progress.
     private var isBusy = false
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
-    /// Fewer than `countMax` after the topic has refused a request for its size. `1 <= count <= countMax`.
-    private var count = DeadLetters.countMax
+    /// Records per request, reduced after MESSAGE_TOO_LARGE. Always between 1 and `maxCount`.
+    private var count = DeadLetterWriter.maxCount
     /// Why the last attempt failed; nil after a success.
     private(set) var problem: String?
-    /// Whether the problem needs somebody to mend it.
+    /// Whether the problem needs an operator.
     var isFailing: Bool { problem != nil && !isProblemExpected }
     private var isProblemExpected = false
 
@@ -41,61 +40,66 @@ final class DeadLetters {
     private var context: LoopContext { partition.context }
     private var settings: ShareDeliverySettings { partition.group.settings }
 
-    /// Where the next letters go.
     private struct Destination {
         var topic: TopicView
         var partition: Int32
         var leader: NodeId
     }
 
-    /// Writes the next letters, unless a request is in flight or a retry is scheduled.
-    func begin() {
+    /// Sends the next batch, unless a request is in flight or a retry is scheduled.
+    func writeNext() {
         guard !isBusy, let next = partition.window.nextDeadLetters(max: count) else { return }
-        guard !settings.deadLetterTopic.isEmpty else { return forgetAll() }
+        guard !settings.deadLetterTopic.isEmpty else { return archiveAll() }
         isBusy = true
         guard let destination = destination() else { return }
         let source = context.view.topic(partition.key.topicId)?.name ?? "\(partition.key.topicId)"
-        let letters = DeadLetterBatch(
+        let batch = DeadLetterBatch(
             log: partition.replica.log, range: next.range, topic: source, partition: partition.key.partition,
             groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
             copiesRecords: settings.copiesRecords, isCommittedOnly: settings.isCommittedOnly,
-            bytesMax: destination.topic.configuration.messageBytesMax, time: context.node.wallClock)
-        partition.runOnPool(letters.encoded) { encoded in
+            maxBytes: destination.topic.configuration.maxMessageBytes, time: context.node.wallClock)
+        partition.runOnPool(batch.encoded) { encoded in
             switch encoded {
             case .success(let encoded):
-                if let offset = encoded.omitted { self.logOmission(offset, destination.topic.name) }
+                if let offset = encoded.omitted { self.logOmission(offset, topic: destination.topic.name) }
                 let range = next.range.lowerBound...encoded.last
-                guard let records = encoded.records else { return self.finish(.none, range, count: 0, destination.topic.name) }
+                guard let records = encoded.records else {
+                    return self.finish(.none, range: range, count: 0, topic: destination.topic.name)
+                }
                 self.send(records, for: range, count: encoded.count, to: destination)
             case .failure(let error): self.retry("\(error)")
             }
         }
     }
 
-    private func logOmission(_ offset: Int64, _ topic: String) {
+    private func logOmission(_ offset: Int64, topic: String) {
         context.logger.warning(
-            "share", "a dead letter has no content, since the record is too large: raise max.message.bytes of the topic",
-            [("topic", topic), ("record", "\(partition.replica.id) \(offset)"), ("group", partition.group.id)],
+            "share",
+            message:
+                "a dead letter has no content, since the record is too large: raise max.message.bytes of the topic",
+            fields: [("topic", topic), ("record", "\(partition.replica.id) \(offset)"), ("group", partition.group.id)],
             atMostEvery: .seconds(30))
     }
 
-    /// Archives the records without letters: the group has no topic for them any more.
-    private func forgetAll() {
+    /// Archives the pending records unwritten, because the group no longer has a dead-letter topic.
+    private func archiveAll() {
         problem = nil
-        var returned = SharePartition.Returned()
+        var effects = SharePartition.Effects()
         while let next = partition.window.nextDeadLetters(max: .max) {
-            let finished = partition.window.finishDeadLetters(next.range, partition.moment)
-            returned.isDeliverable = returned.isDeliverable || finished.isDeliverable
+            let finished = partition.window.finishDeadLetters(next.range, moment: partition.moment)
+            effects.isDeliverable = effects.isDeliverable || finished.isDeliverable
         }
-        partition.handle(returned)
+        partition.handle(effects)
     }
 
-    /// Returns where letters go; nil if nobody takes them now.
+    /// Returns nil, and arranges a retry, if the dead-letter topic is not usable now.
     private func destination() -> Destination? {
         let name = settings.deadLetterTopic
-        // The rules for names may be stricter than when the group got its topic.
-        let cluster = context.view.image.configuration(.broker, "")
-        if let problem = context.node.configuration.problem(withDeadLettersOf: [DeadLetters.nameKey: name], cluster) {
+        // The cluster's naming rules may have become stricter since the group was configured.
+        let cluster = context.view.image.configuration(.broker, name: "")
+        if let problem = context.node.configuration.problem(
+            withDeadLettersOf: [DeadLetterWriter.topicSetting: name], cluster: cluster)
+        {
             retry("the topic may take no dead letters: \(problem.reason)")
             return nil
         }
@@ -103,7 +107,10 @@ final class DeadLetters {
             create(name)
             return nil
         }
-        guard isTrue(context.view.image.configuration(.topic, name)["errors.deadletterqueue.group.enable"] ?? "false") else {
+        guard
+            isTrue(
+                context.view.image.configuration(.topic, name: name)["errors.deadletterqueue.group.enable"] ?? "false")
+        else {
             retry("the topic \(name) takes no dead letters: set its errors.deadletterqueue.group.enable to true")
             return nil
         }
@@ -117,10 +124,12 @@ final class DeadLetters {
 
     private func create(_ name: String) {
         guard isTrue(context.replicas.setting("errors.deadletterqueue.auto.create.topics.enable") ?? "false") else {
-            return retry("there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")
+            return retry(
+                "there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")
         }
         var topic = CreateTopicsRequest.CreatableTopic(automatic: name, on: context.node.configuration)
-        topic.configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")].map {
+        topic.configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")].map
+        {
             key, value in
             CreateTopicsRequest.CreatableTopicConfig {
                 $0.name = key
@@ -155,44 +164,47 @@ final class DeadLetters {
                 }
             ]
         }
-        context.peers.ask(destination.leader, request, .deadLetters, timeout: .seconds(40)) { [self, partition] response in
+        context.peers.send(destination.leader, request: request, lane: .deadLetters, timeout: .seconds(40)) {
+            [self, partition] response in
             guard !partition.isClosed else { return }
             let written = response?.responses.first?.partitionResponses.first
-            finish(written?.errorCode ?? .requestTimedOut, range, count: count, destination.topic.name)
+            finish(written?.errorCode ?? .requestTimedOut, range: range, count: count, topic: destination.topic.name)
         }
     }
 
-    private func finish(_ code: ErrorCode, _ range: ClosedRange<Int64>, count written: Int, _ topic: String) {
+    private func finish(_ code: ErrorCode, range: ClosedRange<Int64>, count written: Int, topic: String) {
         switch code {
         case .none:
             isBusy = false
             backoff.reset()
-            (count, problem) = (DeadLetters.countMax, nil)
+            count = DeadLetterWriter.maxCount
+            problem = nil
             partition.group.localGroups.counters.deadLetters += written
-            partition.handle(partition.window.finishDeadLetters(range, partition.moment))
+            partition.handle(partition.window.finishDeadLetters(range, moment: partition.moment))
         case .messageTooLarge where count > 1:
             count = max(1, Int(range.upperBound - range.lowerBound + 1) / 2)
             isBusy = false
-            begin()
+            writeNext()
         default: retry("the topic \(topic) refused them: \(code.message)")
         }
     }
 
     private func retry(_ reason: String, isExpected: Bool = false) {
-        (problem, isProblemExpected) = (reason, isExpected)
+        problem = reason
+        isProblemExpected = isExpected
         if !isExpected {
             partition.group.localGroups.counters.failedDeadLetters += 1
             context.logger.warning(
                 "share",
-                "cannot write dead letters; trying again. Until then their records count against"
+                message: "cannot write dead letters; trying again. Until then their records count against"
                     + " share.partition.max.record.locks",
-                [("group", partition.group.id), ("partition", "\(partition.replica.id)"), ("reason", reason)],
+                fields: [("group", partition.group.id), ("partition", "\(partition.replica.id)"), ("reason", reason)],
                 atMostEvery: .seconds(30))
         }
         _ = partition.loop.schedule(at: partition.loop.now + backoff.next()) { [self, partition] in
             guard !partition.isClosed else { return }
             isBusy = false
-            begin()
+            writeNext()
         }
     }
 }

@@ -1,6 +1,6 @@
-// One share group on this node: sessions, windows, and the fetches that wait for records.
+// One share group on this node: its share sessions, share partitions and parked fetches.
 //
-// Owner: the loop of the group.
+// Owner: the group's loop.
 
 package import Basics
 import ClusterImage
@@ -20,84 +20,98 @@ final class LocalShareGroup {
     var sessions = ShareSessions() {
         didSet { countSessions() }
     }
-    /// The sessions of this group in the count of the node.
+    /// This group's contribution to the node's session count.
     private var countedSessions = 0
     private(set) var partitions: [TopicIdPartition: SharePartitionLeader] = [:]
-    /// Fetches that wait, in the order in which they came.
+    /// Fetches that wait for records, in arrival order.
     private var parked: [ShareFetchOperation] = []
-    /// The parked fetches look for records at the end of this turn of the loop.
-    private var willServe = false
+    /// Whether a retry of the parked fetches is scheduled.
+    private var isServeScheduled = false
 
-    init(_ id: String, _ localGroups: LocalShareGroups) {
+    init(_ id: String, localGroups: LocalShareGroups) {
         self.id = id
         self.localGroups = localGroups
-        settings = ShareDeliverySettings(id, localGroups.context.replicas, stateBytesMax: localGroups.stateBytesMax)
+        settings = ShareDeliverySettings(
+            id, replicas: localGroups.context.replicas, maxStateBytes: localGroups.maxStateBytes)
     }
 
     var context: LoopContext { localGroups.context }
     var loop: any EventLoop { localGroups.context.loop }
 
-    /// Applies the view of the loop to the windows of `topic`; without one, to the settings and all windows.
+    /// Applies new metadata to the share partitions of `topic`, or, if it is nil, to the settings and all share
+    /// partitions.
     func updateView(topic: Uuid? = nil) {
-        if topic == nil { settings = ShareDeliverySettings(id, context.replicas, stateBytesMax: localGroups.stateBytesMax) }
+        if topic == nil {
+            settings = ShareDeliverySettings(id, replicas: context.replicas, maxStateBytes: localGroups.maxStateBytes)
+        }
         for key in partitions.keys.filter({ $0.topicId == topic ?? $0.topicId }).sorted() {
             partitions[key]?.updateView(context.view)
         }
-        // A fetch may wait for a partition that is elsewhere now.
+        // A parked fetch may be waiting for a partition whose leader has moved.
         serveParked()
     }
 
     // MARK: Partitions
 
-    /// Returns the window of a partition that this node leads in `epoch`; a new one begins to read its state.
+    /// Returns the share partition for a replica that this node leads in `epoch`, creating and loading it if necessary.
     func leader(of replica: Partition, in epoch: LeaderEpoch) -> SharePartitionLeader {
-        let key = TopicIdPartition(replica.topicId, replica.id.partition)
-        if let known = partitions[key], known.replica === replica, known.leaderEpoch == epoch { return known }
-        let made = SharePartitionLeader(self, key, replica, epoch)
-        if let former = partitions.updateValue(made, forKey: key) { former.close() } else { localGroups.count(id, key.topicId, 1) }
-        made.load()
-        return made
+        let key = TopicIdPartition(replica.topicId, partition: replica.id.partition)
+        if let existing = partitions[key], existing.replica === replica, existing.leaderEpoch == epoch {
+            return existing
+        }
+        let created = SharePartitionLeader(self, key: key, replica: replica, leaderEpoch: epoch)
+        if let previous = partitions.updateValue(created, forKey: key) {
+            previous.close()
+        } else {
+            localGroups.updateCount(id, topicId: key.topicId, change: 1)
+        }
+        created.load()
+        return created
     }
 
-    /// Records that the member has, of all partitions here.
-    func heldCount(by member: String) -> Int {
+    /// The number of records that the member has acquired on this node.
+    func acquiredCount(by member: String) -> Int {
         let holders = sessions.holders(of: member)
-        return partitions.values.reduce(0) { $0 + $1.window.heldCount(by: holders) }
+        return partitions.values.reduce(0) { $0 + $1.window.acquiredCount(by: holders) }
     }
 
-    /// Gives the window up: another broker leads, the state was set from outside, or nobody needs it.
+    /// Unloads a share partition after a leader change or an offset reset, or when it is unused.
     func remove(_ partition: SharePartitionLeader) {
         guard partitions[partition.key] === partition else { return }
         let hasFailed = !partition.isActive
         partition.close()
         partitions[partition.key] = nil
-        localGroups.count(id, partition.key.topicId, -1)
-        localGroups.kept.handleEnd(of: partition, hasFailed: hasFailed)
+        localGroups.updateCount(id, topicId: partition.key.topicId, change: -1)
+        localGroups.preloader.handleEnd(of: partition, hasFailed: hasFailed)
         serveParked()
         endIfEmpty()
     }
 
     // MARK: Sessions
 
-    /// Opens or continues the session of a request, and takes its acknowledgements; the last request then closes it. `acknowledged` runs
-    /// when all of them are stored or refused, perhaps at once.
-    func take(
-        _ request: ShareRequest, _ demand: ShareDemand, acknowledged: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
+    /// Opens, advances or closes the request's session, and applies its acknowledgements. `acknowledged` runs when all
+    /// are stored or rejected, possibly synchronously.
+    func apply(
+        _ request: ShareRequest, demand: ShareFetchParameters,
+        acknowledged: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
     )
         throws(ShareSessionError) -> ShareSession
     {
-        let session = try session(for: request, demand)
-        acknowledge(request.acknowledgements, request.client, completion: acknowledged)
+        let session = try session(for: request, demand: demand)
+        acknowledge(request.acknowledgements, client: request.client, completion: acknowledged)
         if request.closesSession, let freed = try? sessions.close(request.client.memberId) { release(freed) }
         return session
     }
 
-    private func session(for request: ShareRequest, _ demand: ShareDemand) throws(ShareSessionError) -> ShareSession {
+    private func session(for request: ShareRequest, demand: ShareFetchParameters) throws(ShareSessionError)
+        -> ShareSession
+    {
         let member = request.client.memberId
-        if request.opensSession { return open(request.client, demand.added) }
+        if request.opensSession { return open(request.client, named: demand.added) }
         guard request.closesSession else {
-            let session = try sessions.advance(member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
-            for key in demand.removed { partitions[key]?.takers.remove(session.holder) }
+            let session = try sessions.advance(
+                member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
+            for key in demand.removed { partitions[key]?.members.remove(session.holder) }
             if !demand.removed.isEmpty { serveParked() }
             return session
         }
@@ -105,11 +119,11 @@ final class LocalShareGroup {
         return session
     }
 
-    /// Opens a session for the client. Until now the group may have had no members, so that its start offsets could be set from
-    /// outside. So each window that is still here is compared with its stored state.
-    private func open(_ client: ShareClient, _ named: [TopicIdPartition]) -> ShareSession {
+    /// Opens a session. The group may have been empty and had its offsets reset, so a new member makes each loaded
+    /// share partition verify its stored state.
+    private func open(_ client: ShareClient, named: [TopicIdPartition]) -> ShareSession {
         if sessions[client.memberId] == nil { for key in partitions.keys.sorted() { partitions[key]?.verify() } }
-        return sessions.open(client.memberId, named, connection: client.connection)
+        return sessions.open(client.memberId, partitions: named, connection: client.connection)
     }
 
     private func countSessions() {
@@ -137,25 +151,25 @@ final class LocalShareGroup {
         endIfEmpty()
     }
 
-    /// Removes a window when no member is left and nothing of it waits for a time or a dead letter. The stored state is enough then.
+    /// Unloads a share partition that has no members, timers or pending dead letters.
     func removeIfUnused(_ partition: SharePartitionLeader) {
-        if sessions.isEmpty, parked.isEmpty, partition.mayEnd() { remove(partition) }
+        if sessions.isEmpty, parked.isEmpty, partition.mayUnload() { remove(partition) }
     }
 
     private func endIfEmpty() { if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) } }
 
-    /// Compares the windows that no member uses with their stored states: the group may have been reset.
+    /// Checks whether a group without sessions has had its offsets reset.
     func verifyUnused() { if sessions.isEmpty { for key in partitions.keys.sorted() { partitions[key]?.verify() } } }
 
     // MARK: Acknowledgements
 
-    /// Handles a request that asks for no records.
-    func acknowledge(_ request: ShareRequest, _ finish: @escaping (ShareOutcome) -> Void) {
+    /// Handles ShareAcknowledge.
+    func acknowledge(_ request: ShareRequest, finish: @escaping (ShareOutcome) -> Void) {
         guard !request.opensSession else { return finish(ShareOutcome(.invalidShareSessionEpoch)) }
         var outcome = ShareOutcome(.none)
         outcome.lockMilliseconds = settings.lockMilliseconds
         do throws(ShareSessionError) {
-            _ = try take(request, ShareDemand()) { results in
+            _ = try apply(request, demand: ShareFetchParameters()) { results in
                 outcome.parts = results.map {
                     ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leader(of: $0, after: $1.code))
                 }
@@ -166,17 +180,19 @@ final class LocalShareGroup {
         }
     }
 
-    /// The present leader, if `code` says that the member has asked another broker. One that has refused to lead is none.
+    /// Returns the current leader as a hint for a leadership error. Never returns this node, which has just refused the
+    /// request.
     func leader(of key: TopicIdPartition, after code: ErrorCode) -> (id: NodeId, epoch: LeaderEpoch)? {
         guard code == .notLeaderOrFollower || code == .fencedLeaderEpoch,
-            let known = context.view.topic(key.topicId)?.image.partitions[key.partition], known.leader != context.node.nodeId
+            let existing = context.view.topic(key.topicId)?.image.partitions[key.partition],
+            existing.leader != context.node.nodeId
         else { return nil }
-        return (known.leader, known.leaderEpoch)
+        return (existing.leader, existing.leaderEpoch)
     }
 
     /// The results are in the order of the request.
     private func acknowledge(
-        _ acknowledgements: [PartitionAcknowledgements], _ client: ShareClient,
+        _ acknowledgements: [PartitionAcknowledgements], client: ShareClient,
         completion: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
     ) {
         guard !acknowledgements.isEmpty else { return completion([]) }
@@ -184,7 +200,7 @@ final class LocalShareGroup {
         var results = [ShareResult?](repeating: nil, count: acknowledgements.count)
         var remaining = acknowledgements.count
         for (index, wanted) in acknowledgements.enumerated() {
-            acknowledge(wanted, holders, client) { result in
+            acknowledge(wanted, holders: holders, client: client) { result in
                 assert(results[index] == nil, "an acknowledgement has one result")
                 results[index] = result
                 remaining -= 1
@@ -195,40 +211,45 @@ final class LocalShareGroup {
     }
 
     private func acknowledge(
-        _ wanted: PartitionAcknowledgements, _ holders: [Int32], _ client: ShareClient, completion: @escaping (ShareResult) -> Void
+        _ wanted: PartitionAcknowledgements, holders: [Int32], client: ShareClient,
+        completion: @escaping (ShareResult) -> Void
     ) {
         guard let acknowledgements = wanted.list else { return completion(ShareResult(.invalidRequest)) }
-        guard let topic = context.view.topic(wanted.key.topicId) else { return completion(ShareResult(.unknownTopicId)) }
-        guard client.mayRead(topic.name, in: context.view) else { return completion(ShareResult(.topicAuthorizationFailed)) }
-        // After this error, a client looks for the present leader.
+        guard let topic = context.view.topic(wanted.key.topicId) else {
+            return completion(ShareResult(.unknownTopicId))
+        }
+        guard client.mayRead(topic.name, in: context.view) else {
+            return completion(ShareResult(.topicAuthorizationFailed))
+        }
+        // This error makes the client refresh its metadata.
         guard let partition = partitions[wanted.key] else { return completion(ShareResult(.unknownTopicOrPartition)) }
-        partition.acknowledge(acknowledgements, by: holders, completion)
+        partition.acknowledge(acknowledgements, by: holders, completion: completion)
     }
 
     // MARK: Parked fetches
 
     func park(_ operation: ShareFetchOperation) { parked.append(operation) }
 
-    /// Responds to the parked fetches of a connection, since the node stops.
+    /// Completes a connection's parked fetches at shutdown.
     func finishFetches(of connection: UInt64) {
         for operation in parked where operation.client.connection == connection { operation.finish() }
     }
 
     func unpark(_ operation: ShareFetchOperation) { parked.removeAll { $0 === operation } }
 
-    /// Gives waiting fetches what has become available: once for all that this turn of the loop brings, since each fetch looks at all
-    /// partitions of its member.
+    /// Retries the parked fetches. Calls within one loop iteration are coalesced, because each fetch scans all its
+    /// partitions.
     func serveParked() {
-        guard !willServe, !parked.isEmpty else { return }
-        willServe = true
+        guard !isServeScheduled, !parked.isEmpty else { return }
+        isServeScheduled = true
         loop.runNext { [self] in
-            willServe = false
+            isServeScheduled = false
             for operation in parked { operation.read() }
         }
     }
 
     func close() {
-        // Their connections may be those of other loops, which wait for the responses.
+        // Connections on other loops may be waiting for these responses.
         for operation in parked { operation.finish() }
         for partition in partitions.values { partition.close() }
         partitions = [:]
@@ -236,13 +257,13 @@ final class LocalShareGroup {
 }
 
 package struct ShareSession: Sendable {
-    /// Stands for the member on this connection in the windows of all partitions.
+    /// A compact ID of this member and connection, with which share partitions tag acquired records.
     package let holder: Int32
-    /// Number of the connection on this node.
+    /// The connection's node-local ID.
     package let connection: UInt64
-    /// The number that the next request must have.
+    /// The session epoch that the next request must carry.
     fileprivate(set) var epoch: Int32 = 1
-    /// In the order in which they are read.
+    /// In read order.
     package fileprivate(set) var partitions: [TopicIdPartition] = []
 }
 
@@ -252,14 +273,13 @@ package struct ShareSessionError: Error, Hashable, Sendable {
     package init(code: ErrorCode) { self.code = code }
 }
 
-/// The sessions of the members of one group. A member names its partitions once, and each request has the next number. The session ends when
-/// the member closes it, or with its connection.
+/// The sessions of one group's members.
 package struct ShareSessions: Sendable {
     package static let firstEpoch: Int32 = 0
     package static let lastEpoch: Int32 = -1
 
     private var sessions: [String: ShareSession] = [:]
-    /// Members that may still have records, with the connection by which they got them.
+    /// The member and connection of each holder ID that may still have acquired records.
     private var holders: [Int32: (member: String, connection: UInt64)] = [:]
     private var lastHolder: Int32 = 0
 
@@ -275,14 +295,15 @@ package struct ShareSessions: Sendable {
 
     package func member(of holder: Int32) -> String? { holders[holder]?.member }
 
-    /// Returns all holders that are this member: it may acknowledge records that it got in an earlier session.
+    /// Returns all of a member's holder IDs. A member may acknowledge records from an earlier session.
     package func holders(of member: String) -> [Int32] { holders.filter { $0.value.member == member }.keys.sorted() }
 
-    /// Opens a session in place of an earlier one. Records that the member has by the same connection stay with it.
-    package mutating func open(_ member: String, _ partitions: [TopicIdPartition], connection: UInt64) -> ShareSession {
-        let known = holders(of: member).first { holders[$0]?.connection == connection }
-        if known == nil { lastHolder = lastHolder == .max ? 1 : lastHolder + 1 }
-        let holder = known ?? lastHolder
+    /// Opens a session, replacing any earlier one. The member keeps the records that it acquired on the same
+    /// connection.
+    package mutating func open(_ member: String, partitions: [TopicIdPartition], connection: UInt64) -> ShareSession {
+        let existing = holders(of: member).first { holders[$0]?.connection == connection }
+        if existing == nil { lastHolder = lastHolder == .max ? 1 : lastHolder + 1 }
+        let holder = existing ?? lastHolder
         holders[holder] = (member, connection)
         var session = ShareSession(holder: holder, connection: connection)
         session.partitions = partitions.unique
@@ -290,9 +311,10 @@ package struct ShareSessions: Sendable {
         return session
     }
 
-    /// Checks the number of a request in a session, and returns the session with `added` and without `removed` partitions.
+    /// Validates a request's session epoch, and updates the session's partitions.
     package mutating func advance(
-        _ member: String, epoch: Int32, adding added: [TopicIdPartition] = [], removing removed: Set<TopicIdPartition> = []
+        _ member: String, epoch: Int32, adding added: [TopicIdPartition] = [],
+        removing removed: Set<TopicIdPartition> = []
     ) throws(ShareSessionError) -> ShareSession {
         guard var session = sessions[member] else { throw ShareSessionError(code: .shareSessionNotFound) }
         guard epoch == session.epoch else { throw ShareSessionError(code: .invalidShareSessionEpoch) }
@@ -304,13 +326,15 @@ package struct ShareSessions: Sendable {
         return session
     }
 
-    /// Moves the partitions that gave records behind the others.
-    package mutating func rotate(_ member: String, _ served: Set<TopicIdPartition>) {
-        guard let partitions = sessions[member]?.partitions, !served.isEmpty, served.count < partitions.count else { return }
+    /// Moves the partitions that returned records to the end of the read order, for fairness.
+    package mutating func rotate(_ member: String, served: Set<TopicIdPartition>) {
+        guard let partitions = sessions[member]?.partitions, !served.isEmpty, served.count < partitions.count else {
+            return
+        }
         sessions[member]?.partitions = partitions.filter { !served.contains($0) } + partitions.filter(served.contains)
     }
 
-    /// Ends the session of the member, and returns the holders whose records are free.
+    /// Closes a member's session, and returns the holders whose records must be released.
     package mutating func close(_ member: String) throws(ShareSessionError) -> [Int32] {
         guard sessions.removeValue(forKey: member) != nil else { throw ShareSessionError(code: .shareSessionNotFound) }
         let freed = holders(of: member)
@@ -318,8 +342,8 @@ package struct ShareSessions: Sendable {
         return freed
     }
 
-    /// A connection has ended, and with it the sessions that it had. A member that came back by another one keeps its new session. Returns
-    /// the holders whose records are free.
+    /// Closes a connection's sessions, and returns the holders whose records must be released. A member that has
+    /// reconnected keeps its new session.
     package mutating func endConnection(_ connection: UInt64) -> [Int32] {
         let freed = holders.filter { $0.value.connection == connection }.keys.sorted()
         for holder in freed { holders[holder] = nil }
@@ -329,9 +353,9 @@ package struct ShareSessions: Sendable {
 }
 
 extension [TopicIdPartition] {
-    /// The elements without repetitions, in order.
+    /// The elements without duplicates, in order.
     fileprivate var unique: [TopicIdPartition] {
-        var known: Set<TopicIdPartition> = []
-        return filter { known.insert($0).inserted }
+        var existing: Set<TopicIdPartition> = []
+        return filter { existing.insert($0).inserted }
     }
 }

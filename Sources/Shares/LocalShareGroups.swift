@@ -1,7 +1,8 @@
-// The share groups whose partitions this node leads. All of a group is on one loop: the sessions of its members, the windows of its partitions,
-// and the fetches that wait. So nothing here needs a lock, and members of many connections share one order of events.
+// Routes requests to the share groups whose partitions this node leads. A group's sessions, share partitions and parked
+// fetches all belong to one event loop, so they need no locks and see one order of events.
 //
-// The groups of queues are all on the last loop, where AMQP's channels are, too. Requests come from the loops of their connections by mailbox, and the end of a connection comes behind its last request.
+// The groups of queues run on the last loop, with the AMQP channels. Requests are posted from their connections' loops,
+// and a disconnect always arrives after that connection's last request.
 
 package import Access
 package import Basics
@@ -27,142 +28,167 @@ package struct ShareClient: Sendable {
     let subject: AccessSubject?
 
     package init(groupId: String, memberId: String, connection: UInt64, subject: AccessSubject?) {
-        (self.groupId, self.memberId, self.connection, self.subject) = (groupId, memberId, connection, subject)
+        self.groupId = groupId
+        self.memberId = memberId
+        self.connection = connection
+        self.subject = subject
     }
 
     func mayRead(_ topic: String, in view: ClusterView) -> Bool {
-        subject?.may(.read, Resource(.topic, topic), by: view.image.accessRules) ?? true
+        subject?.may(.read, resource: Resource(.topic, name: topic), by: view.image.accessRules) ?? true
     }
 }
 
-/// What the share groups of all loops of a node have in common.
+/// State shared by the share groups of all event loops.
 package final class ShareLoops: Sendable {
     fileprivate let groups: PerLoop<LocalShareGroups>
     fileprivate let coordinators: PerLoop<CoordinatorDriver<ShareStateCoordinator>>
-    /// The sessions of members.
     let sessionCount = Atomic(0)
 
-    package init(count: Int) { (groups, coordinators) = (PerLoop(count: count), PerLoop(count: count)) }
+    package init(count: Int) {
+        groups = PerLoop(count: count)
+        coordinators = PerLoop(count: count)
+    }
 
-    /// The groups in the loop of the queues.
-    package var ofQueues: Confined<LocalShareGroups> { groups[groups.all.count - 1] }
+    /// The groups on the queue loop.
+    package var onQueueLoop: Confined<LocalShareGroups> { groups[groups.all.count - 1] }
 }
 
-/// The share groups of one loop. Its functions for members take any group, and go to the loop that has it.
+/// The share groups of one loop. Member requests may name any group, and are forwarded to the loop that owns it.
 package final class LocalShareGroups {
     package let context: LoopContext
     let loops: ShareLoops
     package let coordinators: ShareStateCoordinators
-    /// Reads and writes the stored states of share partitions, at the brokers that coordinate them.
+    /// The client for the share coordinators.
     package let states: ShareStateClient
-    package let starts: ShareStarts
+    package let initializer: ShareStateInitializer
     private(set) var groups: [String: LocalShareGroup] = [:]
-    /// For each topic the number of windows that each group has.
+    /// The number of loaded share partitions, by topic and group.
     private var windowCounts: [Uuid: [String: Int]] = [:]
-    private(set) lazy var kept = KeptWindows(self)
-    /// Only the loop of the queues has one.
-    package var otherProtocol: (any QueueProtocol)?
-    /// A stored write that took longer proves nothing: its response may have waited for this broker, and another one may lead by now.
-    private(set) lazy var confirmationAgeMax = Duration.milliseconds(
+    private(set) lazy var preloader = SharePartitionPreloader(self)
+    /// The AMQP engine; set only on the queue loop.
+    package var queueFrontend: (any QueueFrontend)?
+    /// A state write that took longer than this does not prove leadership: this broker may have stalled before reading
+    /// the response.
+    private(set) lazy var maxConfirmationAge = Duration.milliseconds(
         min(5000, context.node.configuration.int("broker.session.timeout.ms") * 2 / 3))
     var counters = ShareCounters()
-    var losses = ShareLosses()
-    /// The size of a stored state, at most; nil while there is no topic for them.
-    private(set) var stateBytesMax: Int?
+    var losses = DiscardedRecords()
+    /// The size limit of a stored state; nil until the share state topic exists.
+    private(set) var maxStateBytes: Int?
     private var hasView = false
-    /// The node stops: no request waits for records any more.
+    /// Set at shutdown, after which requests no longer wait for records.
     package var isDraining = false
-    /// Errors that are sent after a delay, with the timers of the delays, by connection.
-    private var refusals: [UInt64: [(timer: TimerToken, send: () -> Void)]] = [:]
+    /// Error responses that are being delayed, by connection.
+    private var delayedErrors: [UInt64: [(timer: TimerToken, send: () -> Void)]] = [:]
 
-    package init(_ context: LoopContext, _ groupCoordinators: GroupCoordinators, among loops: ShareLoops) {
-        (self.context, self.loops) = (context, loops)
+    package init(_ context: LoopContext, groupCoordinators: GroupCoordinators, among loops: ShareLoops) {
+        self.context = context
+        self.loops = loops
         coordinators = ShareStateCoordinators(context, among: loops.coordinators)
-        states = ShareStateClient(context, coordinators)
-        starts = ShareStarts(groups: groupCoordinators, states: states, logger: context.logger)
+        states = ShareStateClient(context, coordinators: coordinators)
+        initializer = ShareStateInitializer(groups: groupCoordinators, states: states, logger: context.logger)
         loops.groups.set(self, in: context.loop)
         context.onQueueChange = { [count = context.node.environment.loops.count] topicId in
-            for owner in (0..<count).map({ loops.groups[$0] }) { owner.confinement.post { owner.value.updateTopic(topicId) } }
+            for owner in (0..<count).map({ loops.groups[$0] }) {
+                owner.confinement.post { owner.value.updateTopic(topicId) }
+            }
         }
     }
 
-    /// Whether the cluster has share groups.
-    package var isServed: Bool { context.view.image.level(of: "share.version") >= 1 }
+    /// Whether share groups are enabled in the cluster.
+    package var isEnabled: Bool { context.view.image.level(of: "share.version") >= 1 }
 
     // MARK: From any loop
 
-    /// Gives a member records, and takes its acknowledgements of earlier ones.
-    package func fetch(_ request: ShareRequest, _ demand: ShareDemand, then: @escaping (ShareOutcome) -> Void) {
-        visit(request.client.groupId, { ShareFetchOperation.start(request, demand, $0, $1) }, then: then)
+    /// Handles ShareFetch, including its acknowledgements.
+    package func fetch(
+        _ request: ShareRequest, demand: ShareFetchParameters, completion: @escaping (ShareOutcome) -> Void
+    ) {
+        runOnOwner(
+            request.client.groupId,
+            work: { ShareFetchOperation.start(request, demand: demand, localGroups: $0, respondWith: $1) },
+            completion: completion)
     }
 
-    /// Takes the acknowledgements of a member. The outcome comes when they are stored.
-    package func acknowledge(_ request: ShareRequest, then: @escaping (ShareOutcome) -> Void) {
-        visit(
+    /// Handles ShareAcknowledge. Completes when the acknowledgements are stored.
+    package func acknowledge(_ request: ShareRequest, completion: @escaping (ShareOutcome) -> Void) {
+        runOnOwner(
             request.client.groupId,
-            { owner, finish in
-                if let group = owner.groups[request.client.groupId] { return group.acknowledge(request, finish) }
+            work: { owner, finish in
+                if let group = owner.groups[request.client.groupId] {
+                    return group.acknowledge(request, finish: finish)
+                }
                 // Only a fetch can open a session.
                 finish(ShareOutcome(request.opensSession ? .invalidShareSessionEpoch : .shareSessionNotFound))
-            }, then: then)
+            }, completion: completion)
     }
 
-    /// Handles the end of a connection with members of the group.
+    /// Releases the records that the group's members acquired on a closed connection.
     package func endConnection(of client: ShareClient) {
         let owner = owner(of: client.groupId)
         owner.confinement.post {
-            owner.value.finishRefusals(of: client.connection)
+            owner.value.flushDelayedErrors(of: client.connection)
             owner.value.groups[client.groupId]?.endConnection(client.connection)
         }
     }
 
-    /// Finishes the fetches of a connection that wait, since the node stops.
+    /// Completes a connection's parked fetches at shutdown.
     package func finishFetches(of client: ShareClient) {
         let owner = owner(of: client.groupId)
         owner.confinement.post {
-            owner.value.finishRefusals(of: client.connection)
+            owner.value.flushDelayedErrors(of: client.connection)
             owner.value.groups[client.groupId]?.finishFetches(of: client.connection)
         }
     }
 
-    /// Tells what the records of a group wait for (`LocalShareGroup+Explanation`).
-    package func explain(_ groupId: String, then: @escaping ([(name: String, value: String)]) -> Void) {
-        visit(
+    /// Reports why a group's records are waiting (`LocalShareGroup+Explanation`).
+    package func explain(_ groupId: String, completion: @escaping ([(name: String, value: String)]) -> Void) {
+        runOnOwner(
             groupId,
-            { owner, finish in
+            work: { owner, finish in
                 owner.groups[groupId]?.verifyUnused()
-                owner.explain(groupId, by: owner.context.loop.now + .seconds(1), finish)
-            }, then: then)
+                owner.explain(groupId, by: owner.context.loop.now + .seconds(1), finish: finish)
+            }, completion: completion)
     }
 
-    /// Makes the leader of a queue notice that its group was reset, by asking for an explanation. AMQP consumers stay subscribed during a
-    /// reset, so no new member triggers that check. If this request fails, the leader notices at its next write.
-    package func announceReset(of groupId: String, then: @escaping () -> Void) {
+    /// Makes the leader of a queue notice that its group was reset, by asking for an explanation. AMQP consumers stay
+    /// subscribed during a reset, so no new member triggers that check. If this request fails, the leader notices at
+    /// its next write.
+    package func announceReset(of groupId: String, completion: @escaping () -> Void) {
         guard context.view.topic(groupId)?.configuration.queue.isQueue == true,
             let leader = context.peers.leader(of: TopicPartition(groupId, 0)),
             context.view.image.brokers[leader]?.supports(.queueRecovery) == true
-        else { return then() }
-        guard leader != context.node.nodeId else { return explain(groupId) { _ in then() } }
+        else { return completion() }
+        guard leader != context.node.nodeId else { return explain(groupId) { _ in completion() } }
         var resource = DescribeConfigsRequest.DescribeConfigsResource()
         resource.resourceType = DescribeConfigsRequest.shareRecordsType
         resource.resourceName = groupId
         let request = DescribeConfigsRequest { $0.resources = [resource] }
-        context.peers.ask(leader, request, .forwarding, timeout: .seconds(2)) { _ in then() }
+        context.peers.send(leader, request: request, lane: .forwarding, timeout: .seconds(2)) { _ in completion() }
     }
 
-    /// Hands the other protocol of queues what another broker has sent. `then` gets the receipt.
-    package func receive(mail: ByteSlice, then: @escaping (ByteSlice) -> Void) {
-        visit("queue.", { owner, finish in finish(owner.otherProtocol?.receive(mail: mail) ?? .empty) }, then: then)
+    /// Passes another broker's AMQP peer messages to the queue loop, and returns the receipt.
+    package func receive(peerMessages: ByteSlice, completion: @escaping (ByteSlice) -> Void) {
+        runOnOwner(
+            "queue.",
+            work: { owner, finish in finish(owner.queueFrontend?.receive(peerMessages: peerMessages) ?? .empty) },
+            completion: completion)
     }
 
-    /// Waits until `deadline` for windows that read their states.
-    private func explain(_ groupId: String, by deadline: Instant, _ finish: @escaping ([(name: String, value: String)]) -> Void) {
-        kept.loadAtOnce(ofQueue: groupId)
+    /// Waits until `deadline` for share partitions that are still loading.
+    private func explain(
+        _ groupId: String, by deadline: Instant, finish: @escaping ([(name: String, value: String)]) -> Void
+    ) {
+        preloader.loadImmediately(ofQueue: groupId)
         let group = groups[groupId]
-        guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining else {
-            return finish((group?.explanation ?? []) + losses.explanation(of: groupId))
+        guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining
+        else {
+            return finish((group?.diagnostics ?? []) + losses.diagnostics(of: groupId))
         }
-        _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) { self.explain(groupId, by: deadline, finish) }
+        _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) {
+            self.explain(groupId, by: deadline, finish: finish)
+        }
     }
 
     /// Whether the group belongs to this loop.
@@ -174,90 +200,92 @@ package final class LocalShareGroups {
         return loops.groups[isOfQueue ? count - 1 : Int(CoordinatorTopic.partition(of: groupId, count: count))]
     }
 
-    /// Runs `work` in the loop of the group. What it gives to its closure comes back to `then` in this loop.
-    private func visit<Value: Sendable>(
-        _ groupId: String, _ work: @escaping @Sendable (LocalShareGroups, @escaping (Value) -> Void) -> Void,
-        then: @escaping (Value) -> Void
+    /// Runs `work` on the group's loop, and delivers its result on the calling loop.
+    private func runOnOwner<Value: Sendable>(
+        _ groupId: String, work: @escaping @Sendable (LocalShareGroups, @escaping (Value) -> Void) -> Void,
+        completion: @escaping (Value) -> Void
     ) {
         let owner = owner(of: groupId)
-        guard !owner.confinement.isInside else { return work(self, then) }
-        let back = Confined(then, to: context.loop)
+        guard !owner.confinement.isInside else { return work(self, completion) }
+        let back = Confined(completion, to: context.loop)
         owner.confinement.post { work(owner.value) { value in back.confinement.post { back.value(value) } } }
     }
 
-    // MARK: In the loop of the group
+    // MARK: On the group's loop
 
-    /// Returns the group; a new one if a member opens a session with it.
-    func group(_ id: String, opens: Bool) -> LocalShareGroup? {
-        if let known = groups[id] { return known }
-        guard opens else { return nil }
-        let made = LocalShareGroup(id, self)
-        groups[id] = made
-        return made
+    /// Returns the group, creating it if `createsIfMissing` is set.
+    func group(_ id: String, createsIfMissing: Bool) -> LocalShareGroup? {
+        if let existing = groups[id] { return existing }
+        guard createsIfMissing else { return nil }
+        let created = LocalShareGroup(id, localGroups: self)
+        groups[id] = created
+        return created
     }
 
     func remove(_ group: LocalShareGroup) { if groups[group.id] === group { groups[group.id] = nil } }
 
-    /// Counts a window that a group has made or given up.
-    func count(_ groupId: String, _ topicId: Uuid, _ change: Int) {
-        let count = (windowCounts[topicId]?[groupId] ?? 0) + change
-        windowCounts[topicId, default: [:]][groupId] = count > 0 ? count : nil
+    /// Records that a group has loaded or unloaded a share partition.
+    func updateCount(_ groupId: String, topicId: Uuid, change: Int) {
+        let updateCount = (windowCounts[topicId]?[groupId] ?? 0) + change
+        windowCounts[topicId, default: [:]][groupId] = updateCount > 0 ? updateCount : nil
         if windowCounts[topicId]?.isEmpty ?? false { windowCounts[topicId] = nil }
     }
 
-    /// Whether another session may begin. The limit is for all loops together, since all members of a group are on one of them.
-    var hasRoom: Bool {
+    /// Whether another session may open. The limit is node-wide, because one group can put all its members on one loop.
+    var hasCapacity: Bool {
         loops.sessionCount.load(ordering: .relaxed) < context.replicas.dynamicInt("group.share.max.share.sessions")
     }
 
     /// Calls `send` after `delay`, or at once if the connection ends or the node stops.
-    func refuse(_ connection: UInt64, after delay: Duration, _ send: @escaping () -> Void) {
+    func delayError(_ connection: UInt64, after delay: Duration, send: @escaping () -> Void) {
         guard !isDraining else { return send() }
         var timer: TimerToken?
         timer = context.loop.schedule(at: context.loop.now + delay) {
-            self.refusals[connection]?.removeAll { $0.timer == timer }
-            if self.refusals[connection]?.isEmpty ?? false { self.refusals[connection] = nil }
+            self.delayedErrors[connection]?.removeAll { $0.timer == timer }
+            if self.delayedErrors[connection]?.isEmpty ?? false { self.delayedErrors[connection] = nil }
             send()
         }
-        if let timer { refusals[connection, default: []].append((timer, send)) }
+        if let timer { delayedErrors[connection, default: []].append((timer, send)) }
     }
 
-    /// Sends the errors for a connection without further delay.
-    private func finishRefusals(of connection: UInt64) {
-        for refusal in refusals.removeValue(forKey: connection) ?? [] {
-            context.loop.cancel(refusal.timer)
-            refusal.send()
+    private func flushDelayedErrors(of connection: UInt64) {
+        for delayed in delayedErrors.removeValue(forKey: connection) ?? [] {
+            context.loop.cancel(delayed.timer)
+            delayed.send()
         }
     }
 
-    /// Applies the newer view of the loop, to those groups and topics that it concerns.
+    /// Applies new metadata to the affected groups and topics.
     package func updateView() {
         let view = context.view
-        let bytesMax = states.topic?.configuration.messageBytesMax
-        let hasNewDefaults = view.changes.hasClusterSettings || bytesMax != stateBytesMax
-        stateBytesMax = bytesMax
+        let maxBytes = states.topic?.configuration.maxMessageBytes
+        let hasNewDefaults = view.changes.hasClusterSettings || maxBytes != maxStateBytes
+        maxStateBytes = maxBytes
         for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
         let configured =
-            hasView ? view.changes.groups : view.image.configurations.keys.filter { $0.kind == .group }.map(\.name).sorted()
-        for id in configured { kept.updateGroup(id) }
-        for id in hasView ? view.changed.union(kept.lateTopics).sorted() : view.byId.keys.sorted() { updateTopic(id) }
+            hasView
+            ? view.changes.groups : view.image.configurations.keys.filter { $0.kind == .group }.map(\.name).sorted()
+        for id in configured { preloader.updateGroup(id) }
+        for id in hasView ? view.changed.union(preloader.pendingLeaderTopics).sorted() : view.byId.keys.sorted() {
+            updateTopic(id)
+        }
         hasView = true
         coordinators.driver.updateView()
-        otherProtocol?.updateView()
+        queueFrontend?.updateView()
     }
 
     private func updateTopic(_ id: Uuid) {
         for groupId in windowCounts[id]?.keys.sorted() ?? [] { groups[groupId]?.updateView(topic: id) }
-        kept.updateTopic(id)
+        preloader.updateTopic(id)
     }
 
     package func close() {
-        kept.isClosed = true
-        otherProtocol.take()?.close()
+        preloader.isClosed = true
+        queueFrontend.take()?.close()
         for group in groups.values { group.close() }
         groups = [:]
-        // A loop without connections of its own closes first, and those of others wait for these.
-        for connection in refusals.keys.sorted() { finishRefusals(of: connection) }
+        // A loop without connections closes first, while connections on other loops still wait for these responses.
+        for connection in delayedErrors.keys.sorted() { flushDelayedErrors(of: connection) }
         coordinators.driver.close()
     }
 }

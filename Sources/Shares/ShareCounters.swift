@@ -24,13 +24,17 @@ extension LocalShareGroups {
         var samples: [ShareSample] = []
         for group in groups.values { samples += group.samples }
         var counters = counters
-        for cause in DeadLetterCause.allCases { counters.givenUp[cause.name] = losses.counts[cause] ?? 0 }
+        for cause in DeadLetterCause.allCases { counters.discarded[cause.name] = losses.counts[cause] ?? 0 }
         var shares = LoopShares(
             samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
-        for (group, topic, count) in losses.failures(at: context.loop.now) { shares.failures[[group, topic], default: 0] += count }
-        shares.amqp = otherProtocol?.sample
+        for (group, topic, count) in losses.failures(at: context.loop.now) {
+            shares.failures[[group, topic], default: 0] += count
+        }
+        shares.amqp = queueFrontend?.sample
         shares.stalls = groups.values.flatMap(\.partitions.values).compactMap { partition in
-            partition.waitingSince.flatMap { QueueStall(partition.replica.id.topic, .state, for: context.loop.now - $0) }
+            partition.waitingSince.flatMap {
+                QueueStall(partition.replica.id.topic, operation: .state, for: context.loop.now - $0)
+            }
         }
         return shares
     }
@@ -41,7 +45,8 @@ extension LocalShareGroup {
     fileprivate var samples: [ShareSample] {
         var found: [String: ShareSample] = [:]
         for partition in partitions.values {
-            let (topic, counts) = (partition.replica.id.topic, partition.window.counts)
+            let topic = partition.replica.id.topic
+            let counts = partition.window.counts
             var sample = found[topic] ?? ShareSample(group: id, topic: topic)
             let records = [
                 "acquired": counts.acquired, "available": counts.available + counts.fresh, "delayed": counts.delayed,
@@ -49,10 +54,10 @@ extension LocalShareGroup {
             ]
             sample.records.merge(records, uniquingKeysWith: +)
             if partition.isActive {
-                sample.waitingCount += Int(max(0, partition.readableEnd.rawValue - partition.window.passedOffset))
+                sample.waitingCount += Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart))
             }
-            sample.nextTry = max(sample.nextTry, partition.nextTry)
-            if partition.deadLetters.isFailing { sample.unwrittenCount += counts.archiving }
+            sample.nextAttemptDelay = max(sample.nextAttemptDelay, partition.nextTry)
+            if partition.deadLetters.isFailing { sample.unwrittenDeadLetterCount += counts.archiving }
             found[topic] = sample
         }
         return Array(found.values)
@@ -60,9 +65,9 @@ extension LocalShareGroup {
 }
 
 extension SharePartitionLeader {
-    /// How long members will get nothing though records wait: the group has reached its limit, and all that it may have is delayed.
+    /// How long delivery stays blocked because the in-flight limit is filled by records in retry backoff.
     fileprivate var nextTry: Duration {
         guard case .active = state, window.endOffset < readableEnd.rawValue else { return .zero }
-        return window.delayWithoutRoom(at: loop.now) ?? .zero
+        return window.delayUntilCapacity(at: loop.now) ?? .zero
     }
 }

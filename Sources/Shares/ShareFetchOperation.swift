@@ -1,7 +1,7 @@
-// Gives a member records, and takes its acknowledgements of earlier ones. A request that finds nothing is parked
-// until there is something or its time is up.
+// One ShareFetch request: applies its acknowledgements, and acquires records for the member. If there are none, the
+// request parks until records arrive or it times out.
 //
-// Owner: the loop of the group.
+// Owner: the group's loop.
 
 import Basics
 import Bytes
@@ -18,23 +18,24 @@ final class ShareFetchOperation {
     private enum State {
         case reading
         case parked
-        /// The pool brings records into memory.
+        /// The thread pool is loading records into the page cache.
         case onPool
         /// The response waits for the acknowledgements to be stored.
         case read
         case complete
     }
 
-    /// A broker without a session confirms its leadership with a write for each partition. Of those without records a fetch asks for so
-    /// many: they show whether the client must look for other leaders. All of them could keep the broker too busy to get its session back.
-    private static let emptyConfirmationsMax = 16
+    /// Without a controller session, the broker confirms each leadership with a state write. A fetch does this for only
+    /// a few empty partitions: enough to tell the client to look for new leaders, without keeping the broker too busy
+    /// to regain its session.
+    private static let maxEmptyConfirmations = 16
 
     private let group: LocalShareGroup
     private let request: ShareRequest
-    private let demand: ShareDemand
-    /// As it was when the request came; `start` sets it.
+    private let demand: ShareFetchParameters
+    /// A snapshot from when the request arrived; set by `start`.
     private var session = ShareSession(holder: 0, connection: 0)
-    private let answer: (ShareOutcome) -> Void
+    private let respondWith: (ShareOutcome) -> Void
     private let deadline: Instant
     private var state = State.reading
     private var timer: TimerToken?
@@ -47,35 +48,42 @@ final class ShareFetchOperation {
     var client: ShareClient { request.client }
 
     static func start(
-        _ request: ShareRequest, _ demand: ShareDemand, _ localGroups: LocalShareGroups, _ answer: @escaping (ShareOutcome) -> Void
+        _ request: ShareRequest, demand: ShareFetchParameters, localGroups: LocalShareGroups,
+        respondWith: @escaping (ShareOutcome) -> Void
     ) {
-        let (client, opens) = (request.client, request.opensSession)
-        func refuse(_ code: ErrorCode) { answer(ShareOutcome(code)) }
+        let client = request.client
+        let opens = request.opensSession
+        func refuse(_ code: ErrorCode) { respondWith(ShareOutcome(code)) }
         if opens, !request.acknowledgements.isEmpty { return refuse(.invalidRequest) }
-        if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.hasRoom {
-            // A client repeats such a request at once. So the error is sent only after the time that the client would wait for
-            // records.
-            return localGroups.refuse(client.connection, after: min(demand.wait, .seconds(30))) {
+        if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.hasCapacity {
+            // Clients retry this error without backoff, so delay it by the request's maximum wait.
+            return localGroups.delayError(client.connection, after: min(demand.wait, .seconds(30))) {
                 refuse(.shareSessionLimitReached)
             }
         }
-        guard let group = localGroups.group(client.groupId, opens: opens) else { return refuse(.shareSessionNotFound) }
+        guard let group = localGroups.group(client.groupId, createsIfMissing: opens) else {
+            return refuse(.shareSessionNotFound)
+        }
         do throws(ShareSessionError) {
-            try ShareFetchOperation(request, demand, group, answer).start()
+            try ShareFetchOperation(request, demand: demand, group: group, respondWith: respondWith).start()
         } catch {
             refuse(error.code)
         }
     }
 
     private init(
-        _ request: ShareRequest, _ demand: ShareDemand, _ group: LocalShareGroup, _ answer: @escaping (ShareOutcome) -> Void
+        _ request: ShareRequest, demand: ShareFetchParameters, group: LocalShareGroup,
+        respondWith: @escaping (ShareOutcome) -> Void
     ) {
-        (self.request, self.demand, self.group, self.answer) = (request, demand, group, answer)
+        self.request = request
+        self.demand = demand
+        self.group = group
+        self.respondWith = respondWith
         deadline = group.loop.now + demand.wait
     }
 
     private func start() throws(ShareSessionError) {
-        session = try group.take(request, demand) { results in
+        session = try group.apply(request, demand: demand) { results in
             self.acknowledged = results
             self.respond()
         }
@@ -92,16 +100,18 @@ final class ShareFetchOperation {
         }
         // The member has opened another session.
         guard group.sessions[client.memberId]?.holder == session.holder else { return finishReading() }
-        let partitions = session.partitions.compactMap { errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil }
+        let partitions = session.partitions.compactMap {
+            errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil
+        }
         guard isDue || !errors.isEmpty || !deliveries.isEmpty || hasEnough(partitions) else { return park(partitions) }
         var isWaiting: [SharePartitionLeader] = []
         var budget = budget
         for partition in partitions {
             do throws(ShareReadError) {
-                if try !read(partition, &budget) { isWaiting.append(partition) }
+                if try !read(partition, budget: &budget) { isWaiting.append(partition) }
             } catch {
                 switch error {
-                case .needsDisk(let offset): return load(partition, offset, budget)
+                case .needsDisk(let offset): return load(partition, offset: offset, budget: budget)
                 case .failed(let code): errors[partition.key] = code
                 }
             }
@@ -109,11 +119,11 @@ final class ShareFetchOperation {
         if isDue || !deliveries.isEmpty || !errors.isEmpty { finishReading() } else { park(isWaiting) }
     }
 
-    /// Returns the leader of a partition, which may still read the state. If the member gets nothing of it here, `errors` says why.
+    /// Returns the share partition, which may still be loading. On failure, records the cause in `errors`.
     private func leader(of key: TopicIdPartition) -> SharePartitionLeader? {
         func refuse(_ code: ErrorCode) -> SharePartitionLeader? {
             errors[key] = code
-            group.partitions[key]?.takers.remove(session.holder)
+            group.partitions[key]?.members.remove(session.holder)
             return nil
         }
         let context = group.context
@@ -123,7 +133,7 @@ final class ShareFetchOperation {
             let replica = try context.replica(key.partition, of: topic)
             guard let epoch = replica.leaderEpoch else { return refuse(.notLeaderOrFollower) }
             let partition = group.leader(of: replica, in: epoch)
-            partition.wasAsked = true
+            partition.wasFetched = true
             return partition
         } catch {
             return refuse(error.code)
@@ -134,12 +144,14 @@ final class ShareFetchOperation {
 
     private func needsConfirmation(_ partition: SharePartitionLeader) -> Bool {
         if partition.mayHaveRecords { return true }
-        if emptyConfirmations.count < ShareFetchOperation.emptyConfirmationsMax { emptyConfirmations.insert(partition.key) }
+        if emptyConfirmations.count < ShareFetchOperation.maxEmptyConfirmations {
+            emptyConfirmations.insert(partition.key)
+        }
         return emptyConfirmations.contains(partition.key)
     }
 
-    /// Returns whether the partition gave records.
-    private func read(_ partition: SharePartitionLeader, _ budget: inout ShareBudget) throws(ShareReadError) -> Bool {
+    /// Returns whether any records were acquired.
+    private func read(_ partition: SharePartitionLeader, budget: inout ShareBudget) throws(ShareReadError) -> Bool {
         switch partition.state {
         case .loading: return false
         case .closed: throw .failed(.notLeaderOrFollower)
@@ -151,46 +163,48 @@ final class ShareFetchOperation {
         guard partition.isConfirmed else {
             guard needsConfirmation(partition) else { return false }
             partition.confirm()
-            // Other brokers may know another leader. A client repeats such a request at once, so that it waits as for records.
+            // Another broker may be the leader. Clients retry without backoff, so report that only at the deadline.
             if isDue { throw .failed(.notLeaderOrFollower) }
             return false
         }
-        partition.takers.see(session.holder, until: group.loop.now)
+        partition.members.recordFetch(session.holder, until: group.loop.now)
         guard budget.records > 0 else { return false }
-        let delivery = try partition.deliver(to: session.holder, budget)
+        let delivery = try partition.deliver(to: session.holder, budget: budget)
         partition.update()
         guard !delivery.ranges.isEmpty else { return false }
         partition.replica.traffic.fetched(delivery.byteCount, hasFailed: false)
         group.localGroups.counters.delivered += delivery.recordCount
         deliveries[partition.key] = delivery
-        budget.take(delivery)
+        budget.subtract(delivery)
         return true
     }
 
-    /// What the client still wants.
+    /// The remaining record and byte limits.
     private var budget: ShareBudget {
         let taken = deliveries.values.reduce(into: (records: 0, bytes: 0)) {
             $0.records += $1.recordCount
             $0.bytes += $1.byteCount
         }
-        var records = demand.recordsMax - taken.records
-        if let most = group.settings.memberMax { records = min(records, most - group.heldCount(by: client.memberId)) }
+        var records = demand.maxRecords - taken.records
+        if let maximum = group.settings.maxRecordsPerMember {
+            records = min(records, maximum - group.acquiredCount(by: client.memberId))
+        }
         return ShareBudget(
-            records: records, bytes: demand.bytesMax - taken.bytes, batchSize: demand.batchSize,
-            isExact: demand.isExact || group.settings.memberMax != nil, isFirst: deliveries.isEmpty)
+            records: records, bytes: demand.maxBytes - taken.bytes, batchSize: demand.batchSize,
+            isExact: demand.isExact || group.settings.maxRecordsPerMember != nil, isFirst: deliveries.isEmpty)
     }
 
-    /// Whether there are as many bytes as the client wants to wait for.
+    /// Whether the request's minimum bytes are available.
     private func hasEnough(_ partitions: [SharePartitionLeader]) -> Bool {
-        guard demand.bytesMin > 1 else { return true }
-        let wanted = min(demand.bytesMin, demand.bytesMax, 1 << 20)
+        guard demand.minBytes > 1 else { return true }
+        let wanted = min(demand.minBytes, demand.maxBytes, 1 << 20)
         return partitions.reduce(0) { $0 + $1.availableByteCount(max: wanted) } >= wanted
     }
 
-    private func load(_ partition: SharePartitionLeader, _ offset: Offset, _ budget: ShareBudget) {
+    private func load(_ partition: SharePartitionLeader, offset: Offset, budget: ShareBudget) {
         stopWaiting()
         state = .onPool
-        partition.load(from: offset, budget) {
+        partition.load(from: offset, budget: budget) {
             guard case .onPool = self.state else { return }
             self.state = .reading
             self.read()
@@ -200,11 +214,11 @@ final class ShareFetchOperation {
     // MARK: Parking
 
     private func park(_ partitions: [SharePartitionLeader]) {
-        // `finishFetches` does not find a request that the pool has worked on until now.
+        // `finishFetches` misses a request that was on the pool when the shutdown began.
         guard !group.localGroups.isDraining else { return finishReading() }
         for partition in partitions {
-            partition.watchGrowth()
-            partition.takers.see(session.holder, until: deadline)
+            partition.watchAppends()
+            partition.members.recordFetch(session.holder, until: deadline)
         }
         guard case .reading = state else { return }
         state = .parked
@@ -229,7 +243,7 @@ final class ShareFetchOperation {
         state = .complete
     }
 
-    /// Responds with what there is.
+    /// Responds with the records acquired so far.
     func finish() {
         switch state {
         case .reading, .parked, .onPool: finishReading()
@@ -253,29 +267,32 @@ final class ShareFetchOperation {
         outcome.lockMilliseconds = group.settings.lockMilliseconds
         var named = request.opensSession ? session.partitions : []
         named += acknowledged.map(\.key) + deliveries.keys.sorted() + errors.keys.sorted()
-        var known: Set<TopicIdPartition> = []
-        outcome.parts = named.filter { known.insert($0).inserted }.map { key in
-            let (code, delivery) = ((errors[key] ?? .none).forFetch, deliveries[key])
+        var existing: Set<TopicIdPartition> = []
+        outcome.parts = named.filter { existing.insert($0).inserted }.map { key in
+            let code = (errors[key] ?? .none).forFetch
+            let delivery = deliveries[key]
             return ShareOutcome.Part(
-                key: key, code: code, acknowledged: results[key], ranges: delivery?.ranges ?? [], pieces: delivery?.pieces ?? [],
+                key: key, code: code, acknowledged: results[key], ranges: delivery?.ranges ?? [],
+                chunks: delivery?.chunks ?? [],
                 leader: group.leader(of: key, after: code.isError ? code : results[key]?.code ?? .none))
         }
-        group.sessions.rotate(client.memberId, Set(deliveries.keys))
-        answer(outcome)
+        group.sessions.rotate(client.memberId, served: Set(deliveries.keys))
+        respondWith(outcome)
     }
 }
 
 extension ErrorCode {
-    /// The error of a partition as clients of share groups can take it. Those of Java and librdkafka go on, or look for another leader, with
-    /// the codes below, and end at any other.
+    /// Maps a partition error to one that share consumers tolerate. The Java client and librdkafka treat any other code
+    /// as fatal.
     package var forFetch: ErrorCode {
         switch self {
-        case .none, .unknownServerError, .corruptMessage, .unknownTopicOrPartition, .notLeaderOrFollower, .replicaNotAvailable,
+        case .none, .unknownServerError, .corruptMessage, .unknownTopicOrPartition, .notLeaderOrFollower,
+            .replicaNotAvailable,
             .topicAuthorizationFailed, .kafkaStorageError, .fencedLeaderEpoch, .unknownLeaderEpoch, .offsetNotAvailable,
             .unknownTopicId, .inconsistentTopicId:
             self
         case .fencedStateEpoch, .leaderNotAvailable: .notLeaderOrFollower
-        // The log has lost its first records since the window was compared with it.
+        // The log start offset advanced after it was last checked.
         case .offsetOutOfRange: .offsetNotAvailable
         default: .unknownServerError
         }

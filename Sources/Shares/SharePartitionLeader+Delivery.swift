@@ -1,6 +1,8 @@
-// Reads the records that a member gets. The response has only the record batches with records for the member, as ranges of segment files.
+// Acquires records for a share consumer. The response has only the batches that contain acquired records, as segment
+// file ranges.
 //
-// The loop reads what is in memory. Else the pool brings it there, and the fetch begins again: nothing is acquired before it was read.
+// The event loop reads only from the page cache. On a miss, the pool loads the data and the fetch restarts. No record
+// is acquired before it has been read.
 
 import Basics
 import Bytes
@@ -17,23 +19,25 @@ import WireProtocol
 /// The records of one partition for one fetch.
 struct ShareDelivery {
     var ranges: [ShareAcquiredRange] = []
-    var pieces: [Outgoing] = []
+    var chunks: [Outgoing] = []
     var byteCount = 0
 
     var recordCount: Int { ranges.reduce(0) { $0 + $1.count } }
 
     mutating func add(_ region: FileRegion) {
         byteCount += region.count
-        if case .file(let last) = pieces.last, last.source === region.source, last.position + last.count == region.position {
-            pieces[pieces.count - 1] = .file(
+        if case .file(let last) = chunks.last, last.source === region.source,
+            last.position + last.count == region.position
+        {
+            chunks[chunks.count - 1] = .file(
                 FileRegion(source: last.source, position: last.position, count: last.count + region.count))
         } else {
-            pieces.append(.file(region))
+            chunks.append(.file(region))
         }
     }
 }
 
-/// What a fetch may still take.
+/// The remaining limits of a fetch.
 struct ShareBudget {
     var records: Int
     var bytes: Int
@@ -42,7 +46,7 @@ struct ShareBudget {
     /// Whether the response has no records yet: then one batch may be larger than `bytes`.
     var isFirst = true
 
-    mutating func take(_ delivery: ShareDelivery) {
+    mutating func subtract(_ delivery: ShareDelivery) {
         records -= delivery.recordCount
         bytes -= delivery.byteCount
         isFirst = isFirst && delivery.byteCount == 0
@@ -56,42 +60,46 @@ enum ShareReadError: Error {
 }
 
 extension SharePartitionLeader {
-    /// Released records can be far apart. One fetch looks at so many places.
-    private static let readsMax = 64
+    /// Limits the separate log reads per fetch, because released records can be far apart.
+    private static let maxReads = 64
 
-    /// The end of what members may get.
+    /// The end offset of the deliverable records, under the group's isolation level.
     var readableEnd: Offset { group.settings.isCommittedOnly ? replica.lastStableOffset : replica.highWatermark }
 
-    /// False if no member can get a record now. Records whose expiries are not read yet count.
+    /// False only if nothing is deliverable now. Records with unread expiries count as deliverable.
     var mayHaveRecords: Bool {
         let end = readableEnd.rawValue
         return window.expiriesEnd < end || window.deliverable(from: window.startOffset).map { $0.0 < end } ?? false
     }
 
-    /// Gives `holder` records within `budget`.
-    func deliver(to holder: Int32, _ budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
+    /// Acquires records for `holder` within `budget`.
+    func deliver(to holder: Int32, budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
         window.updateLogStart(replica.log.startOffset.rawValue)
-        duties?.update()
+        retention?.update()
         readExpiries()
         if handleDeadlines().isDeliverable { group.serveParked() }
-        guard let budget = share(of: holder, budget) else { return ShareDelivery() }
+        guard let budget = share(of: holder, budget: budget) else { return ShareDelivery() }
         let avoided = avoided(holder)
         let delivery =
             try group.settings.window.needsTraits
-            ? deliverInOrder(to: holder, budget, avoiding: avoided) : deliverNext(to: holder, budget, avoiding: avoided)
+            ? deliverInOrder(to: holder, budget: budget, avoiding: avoided)
+            : deliverNext(to: holder, budget: budget, avoiding: avoided)
         if delivery.ranges.isEmpty, let error = traitsError.take() { throw .failed(error) }
         return delivery
     }
 
-    private func deliverNext(to holder: Int32, _ budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError)
+    private func deliverNext(to holder: Int32, budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError)
         -> ShareDelivery
     {
-        let limits = ShareAcquireLimits(recordsMax: budget.records, batchSize: budget.batchSize, isExact: budget.isExact)
-        var selection = ShareSelection(limits, window.settings, avoiding: avoided)
+        let limits = ShareAcquireLimits(
+            maxRecords: budget.records, batchSize: budget.batchSize, isExact: budget.isExact)
+        var selection = ShareSelection(limits, settings: window.settings, avoiding: avoided)
         var delivery = ShareDelivery()
-        var (next, reads) = (window.startOffset, 0)
-        let (moment, limit) = (moment, readableEnd)
-        while !selection.isComplete, reads < SharePartitionLeader.readsMax,
+        var next = window.startOffset
+        var reads = 0
+        let moment = moment
+        let limit = readableEnd
+        while !selection.isComplete, reads < SharePartitionLeader.maxReads,
             let (first, last) = window.deliverable(from: next, avoiding: avoided), first < limit.rawValue
         {
             reads += 1
@@ -100,18 +108,20 @@ extension SharePartitionLeader {
             let wanted = min(budget.records - selection.count, last.map { Int($0 - first + 1) } ?? .max)
             let (batches, descriptions): ([LoggedBatch], [ShareLogBatch])
             do throws(ShareReadError) {
-                batches = try read(from: Offset(first), limit, recordsMax: wanted, bytesMax: bytesLeft)
+                batches = try read(from: Offset(first), limit: limit, maxRecords: wanted, maxBytes: bytesLeft)
                 let whole = try describe(batches)
                 descriptions = budget.isExact ? sparseBatches.split(whole, of: batches) : whole
                 if descriptions.isEmpty, !batches.isEmpty { throw .needsDisk(Offset(first)) }
             } catch {
-                // What was acquired already leaves at once.
+                // Return the records that are already acquired.
                 if delivery.ranges.isEmpty { throw error }
                 break
             }
             guard let lastOffset = descriptions.last?.last else { break }
-            if batches.count == 1, batches[0].region.count > bytesLeft, !(budget.isFirst && delivery.byteCount == 0) { break }
-            window.acquire(descriptions, from: first, for: holder, &selection, moment)
+            if batches.count == 1, batches[0].region.count > bytesLeft, !(budget.isFirst && delivery.byteCount == 0) {
+                break
+            }
+            window.acquire(descriptions, from: first, for: holder, selection: &selection, moment: moment)
             delivery.ranges = selection.acquired
             delivery.add(batches, from: first)
             next = lastOffset + 1
@@ -119,7 +129,8 @@ extension SharePartitionLeader {
         return delivery
     }
 
-    /// Bytes that a member can get at once, up to about `max`; `max` if only a read can tell, or has an error to report.
+    /// Estimates the deliverable bytes, up to about `max`. Returns `max` if only a real read can tell, or there is an
+    /// error to report.
     func availableByteCount(max count: Int) -> Int {
         switch state {
         case .loading: return 0
@@ -127,57 +138,65 @@ extension SharePartitionLeader {
         case .active: readExpiries()
         }
         guard traitsError == nil else { return count }
-        var (next, reads, byteCount) = (window.startOffset, 0, 0)
-        while byteCount < count, reads < SharePartitionLeader.readsMax,
+        var next = window.startOffset
+        var reads = 0
+        var byteCount = 0
+        while byteCount < count, reads < SharePartitionLeader.maxReads,
             let (first, last) = window.deliverable(from: next), first < readableEnd.rawValue
         {
             reads += 1
             let end = last.map { min(Offset($0 + 1), readableEnd) } ?? readableEnd
-            guard let batches = try? read(from: Offset(first), end, recordsMax: .max, bytesMax: count - byteCount),
+            guard
+                let batches = try? read(from: Offset(first), limit: end, maxRecords: .max, maxBytes: count - byteCount),
                 let lastBatch = batches.last
             else { return count }
             byteCount += batches.reduce(0) { $0 + $1.region.count }
             next = lastBatch.header.nextOffset.rawValue
         }
-        // The log has more, whose expiries are read when members have taken these.
+        // More records follow, but their expiries are read only after these are acquired, so do not wait.
         return byteCount > 0 && window.expiriesEnd < readableEnd.rawValue ? count : byteCount
     }
 
-    /// Reads batches that are in memory. Returns none while they are on their way from the bucket; then waiting fetches are woken.
+    /// Reads cached batches. Returns none while they are being downloaded from tiered storage; parked fetches are woken
+    /// afterward.
     func read(
-        from offset: Offset, _ limit: Offset, recordsMax: Int, bytesMax: Int
+        from offset: Offset, limit: Offset, maxRecords: Int, maxBytes: Int
     ) throws(ShareReadError) -> [LoggedBatch] {
         do throws(LogReadError) {
-            return try replica.log.batches(from: offset, limit: limit, recordsMax: recordsMax, bytesMax: bytesMax, .memoryOnly)
+            return try replica.log.batches(
+                from: offset, limit: limit, maxRecords: maxRecords, maxBytes: maxBytes, wait: .memoryOnly)
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { throw .needsDisk(offset) }
             guard case .storage(.inBucket) = error else { throw .failed(PartitionError(error).code) }
-            watchGrowth()
-            if replica.log.isAtHand(offset) { throw .needsDisk(offset) }
+            watchAppends()
+            if replica.log.isLocallyAvailable(offset) { throw .needsDisk(offset) }
             return []
         }
     }
 
-    /// Brings into memory what `deliver` needs at `offset`, then calls `then`.
-    func load(from offset: Offset, _ budget: ShareBudget, then: @escaping () -> Void) {
-        let (log, limit, settings) = (replica.log, readableEnd, group.settings)
+    /// Loads the data that `deliver` needs at `offset` on the thread pool.
+    func load(from offset: Offset, budget: ShareBudget, completion: @escaping () -> Void) {
+        let log = replica.log
+        let limit = readableEnd
+        let settings = group.settings
         context.runOnPool { () -> SparseBatches.Scan? in
-            // What fails here fails on the loop again, and is reported there.
+            // An error recurs on the event loop, which reports it.
             let batches = try? log.batches(
-                from: offset, limit: limit, recordsMax: max(1, budget.records), bytesMax: min(budget.bytes, 8 << 20), .mayBlock)
+                from: offset, limit: limit, maxRecords: max(1, budget.records), maxBytes: min(budget.bytes, 8 << 20),
+                wait: .mayBlock)
             if settings.isCommittedOnly, let last = batches?.last {
                 _ = try? log.abortedTransactions(in: offset..<last.header.nextOffset)
             }
             guard let batch = batches?.first, batch.isSparse else { return nil }
             return SparseBatches.Scan(from: batch, below: limit, in: log)
-        } then: { [weak self] scan in
+        } completion: { [weak self] scan in
             if let scan { self?.sparseBatches.add(scan) }
-            then()
+            completion()
         }
     }
 
-    /// Returns the batches as the window has them. Members get nothing of markers, of batches that compaction has emptied, and of those of
-    /// aborted transactions.
+    /// Returns the batches' offset ranges. Transaction markers, emptied batches and aborted batches are marked as
+    /// skipped.
     func describe(_ batches: [LoggedBatch]) throws(ShareReadError) -> [ShareLogBatch] {
         var aborted: [AbortedTransaction] = []
         if group.settings.isCommittedOnly, batches.contains(where: \.header.isTransactional), let first = batches.first,
@@ -192,13 +211,14 @@ extension SharePartitionLeader {
         }
         return batches.map {
             ShareLogBatch(
-                first: $0.header.baseOffset.rawValue, last: $0.header.lastOffset.rawValue, isVoid: $0.isVoid(by: aborted))
+                first: $0.header.baseOffset.rawValue, last: $0.header.lastOffset.rawValue,
+                isSkipped: $0.isSkipped(by: aborted))
         }
     }
 }
 
 extension ShareDelivery {
-    /// Adds the batches from `offset` on that have acquired records. Both are in order.
+    /// Adds the batches from `offset` on that contain acquired records. Batches and ranges must be ascending.
     mutating func add(_ batches: [LoggedBatch], from offset: Int64) {
         var index = ranges.firstIndex { $0.last >= offset } ?? ranges.count
         for batch in batches {

@@ -1,4 +1,5 @@
-// Delivery by the content of records: the pool reads keys and priorities (`Queues/SharePartitionLeader+Expiry`) before the records can be delivered.
+// Delivery for share groups with per-key ordering or priorities. The thread pool first reads those from the records
+// (`Queues/SharePartitionLeader+Expiry`).
 
 import Basics
 import Bytes
@@ -11,8 +12,10 @@ import Replication
 import WireProtocol
 
 extension SharePartitionLeader {
-    /// Gives `holder` the records that are next by key and priority.
-    func deliverInOrder(to holder: Int32, _ budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError) -> ShareDelivery {
+    /// Acquires the next records by key and priority.
+    func deliverInOrder(to holder: Int32, budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError)
+        -> ShareDelivery
+    {
         readKeys()
         let chosen = window.choose(max: budget.records, avoiding: avoided)
         var delivery = ShareDelivery()
@@ -22,9 +25,10 @@ extension SharePartitionLeader {
             let bytesLeft = budget.bytes - delivery.byteCount
             let found: LoggedBatch?
             do throws(ShareReadError) {
-                found = try read(from: Offset(chosen[index]), readableEnd, recordsMax: 1, bytesMax: bytesLeft).first
+                found = try read(from: Offset(chosen[index]), limit: readableEnd, maxRecords: 1, maxBytes: bytesLeft)
+                    .first
             } catch {
-                // What was found already leaves at once.
+                // Return the records found so far.
                 if delivery.byteCount == 0 { throw error }
                 break
             }
@@ -38,13 +42,13 @@ extension SharePartitionLeader {
             delivery.add(batch.region)
             while index < chosen.count, chosen[index] <= batch.header.lastOffset.rawValue { index += 1 }
         }
-        delivery.ranges = window.acquire(Array(chosen.prefix(index)), missing: missing, for: holder, moment)
+        delivery.ranges = window.acquire(Array(chosen.prefix(index)), missing: missing, for: holder, moment: moment)
         return delivery
     }
 
-    /// Has the pool read the keys and priorities of the next records, if the window has room for them.
+    /// Reads the keys and priorities of further records, if the in-flight limit allows.
     private func readKeys() {
         guard let next = window.nextTraits, next <= window.expiriesEnd else { return }
-        readTraits(from: next, count: max(window.room, Int(window.endOffset - next)))
+        readTraits(from: next, count: max(window.capacity, Int(window.endOffset - next)))
     }
 }

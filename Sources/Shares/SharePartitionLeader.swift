@@ -1,7 +1,14 @@
-// The driver of one window: reads its stored state, writes the changes, and calls it when a lock or a delay ends. `SharePartitionLeader+Delivery`
-// reads the records that members get, `DeadLetters` writes those that are given up, and the folder `Queues` has expiry and length.
+// Runs one share partition (KIP-932) on the partition's leader. `window` is the state machine of the in-flight records;
+// this class does its I/O and timers.
 //
-// Owner: the loop of the group.
+// States: it loads the stored state from the share coordinator, which fences earlier leaders, and then is active until
+// a leader change, an offset reset or idleness closes it. One state write is in flight at a time, and later changes
+// share the next.
+//
+// Failures: coordinator errors are retried with backoff, and members keep their records. A fencing error closes the
+// share partition. State that refers to records that the log has lost is truncated before anything is delivered.
+//
+// Owner: the group's loop.
 
 import Basics
 import Bytes
@@ -24,26 +31,27 @@ final class SharePartitionLeader {
         /// The stored state is being read. Fetches wait.
         case loading
         case active
-        /// There is no state for this leader. The next fetch gets the error, and another one tries again.
+        /// Loading failed. The next fetch gets the error, and the one after it retries.
         case failed(ErrorCode)
-        /// Others lead the partition, or nobody needs the window.
+        /// Leadership has moved, or the share partition is unused.
         case closed
     }
 
     let key: TopicIdPartition
     let replica: Partition
     let leaderEpoch: LeaderEpoch
-    /// The group also has a reference to this object until it removes the partition. This reference keeps the group for calls
-    /// that are still in flight then.
+    /// The group retains this object until it removes it. This reference keeps the group alive for callbacks that are
+    /// still pending then.
     let group: LocalShareGroup
     private(set) var state = State.loading
-    /// The window is compared with the stored state. Members get no records meanwhile, but may acknowledge those that they have.
+    /// Set during `verify`. Delivery pauses, but acknowledgements continue.
     private(set) var isVerifying = false
     var window: SharePartition
     /// Each write stores the latest checkpoint.
     private(set) var checkpoint = ShareCheckpoint()
     private var encodedCheckpoint = ByteSlice.empty
-    /// While the state loads: the offset from which it was found invalid, and whether the coordinator has accepted its truncation.
+    /// While the state loads: the offset from which it was found invalid, and whether the coordinator has accepted its
+    /// truncation.
     private var truncationEnd = Int64.max
     private var hasTruncated = false
     /// When the oldest read or write of the state began that has not succeeded yet.
@@ -54,35 +62,38 @@ final class SharePartitionLeader {
     private var inFlight: [(ShareResult) -> Void] = []
     private var timer: (token: TimerToken, deadline: Instant)?
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
-    /// No write begins meanwhile.
+    /// Blocks writes during the backoff.
     private var isWaitingToRetry = false
     private var lastWrite = Instant(nanoseconds: .min)
-    /// Until then the last stored write counts as proof that no other broker leads the partition.
+    /// Until this time, the last successful write proves that no other broker leads the partition.
     private var confirmedUntil = Instant(nanoseconds: .min)
-    private var growth: Partition.WatchToken?
-    lazy var deadLetters = DeadLetters(self)
+    private var appendWatch: Partition.WatchToken?
+    lazy var deadLetters = DeadLetterWriter(self)
     /// Nil unless the topic names the group in `martlet.queue.groups`, or is its queue.
-    private(set) var duties: QueueDuties?
-    /// What the topic asks of share groups.
+    private(set) var retention: QueueRetention?
+    /// The topic's queue settings.
     private(set) var queue = QueueConfiguration([:])
-    var takers = ShareTakers()
-    /// Another protocol that hands out records of the window.
+    var members = MemberSelector()
+    /// Set while AMQP serves the queue.
     weak var cursor: QueueCursor?
-    /// Whether a member has asked for the partition. Else the leader may only look whether the group reads it.
-    var wasAsked = false
-    /// Whether the pool reads what records say of themselves.
+    /// False if the share partition was only preloaded, to find out whether the group consumes the topic.
+    var wasFetched = false
+    /// Whether the pool is reading record keys, priorities and TTLs.
     var isReadingTraits = false
     var hasReadTraits = false
-    /// Why the pool could not read the next ones, until a member has got the error.
+    /// The error of that read, until a fetch has reported it.
     var traitsError: ErrorCode?
     var sparseBatches = SparseBatches()
 
     private static let loadBackoff = Backoff(fixed: .milliseconds(100))
     private static let confirmationTime = Duration.seconds(1)
 
-    init(_ group: LocalShareGroup, _ key: TopicIdPartition, _ replica: Partition, _ leaderEpoch: LeaderEpoch) {
-        (self.group, self.key, self.replica, self.leaderEpoch) = (group, key, replica, leaderEpoch)
-        window = SharePartition(startOffset: 0, stateEpoch: 0, group.settings.window)
+    init(_ group: LocalShareGroup, key: TopicIdPartition, replica: Partition, leaderEpoch: LeaderEpoch) {
+        self.group = group
+        self.key = key
+        self.replica = replica
+        self.leaderEpoch = leaderEpoch
+        window = SharePartition(startOffset: 0, stateEpoch: 0, settings: group.settings.window)
         if let topic = group.context.view.topic(key.topicId) { apply(topic) }
     }
 
@@ -90,7 +101,9 @@ final class SharePartitionLeader {
     var states: ShareStateClient { group.localGroups.states }
     var loop: any EventLoop { group.loop }
     var moment: Moment { Moment(now: loop.now, wallClock: context.node.wallClock) }
-    var stateKey: SharePartitionKey { SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition) }
+    var stateKey: SharePartitionKey {
+        SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition)
+    }
     var isClosed: Bool { if case .closed = state { true } else { false } }
     var isActive: Bool { if case .active = state { true } else { false } }
     /// Whether the stored state is being read.
@@ -98,7 +111,7 @@ final class SharePartitionLeader {
 
     // MARK: Stored state
 
-    /// Reads the state. From then on its coordinator rejects writes of earlier leaders.
+    /// Reads the stored state. From then on, the coordinator rejects writes from earlier leaders.
     func load() {
         state = .loading
         waitingSince = waitingSince ?? loop.now
@@ -106,10 +119,10 @@ final class SharePartitionLeader {
             guard !isClosed else { return }
             switch result {
             case .success(let stored): begin(with: stored)
-            case .failure(let error) where error.code == .invalidRequest && duties != nil: beginState()
-            case .failure(let error) where error.code.endsWindow: fail(error.code)
+            case .failure(let error) where error.code == .invalidRequest && retention != nil: initializeState()
+            case .failure(let error) where error.code.invalidatesState: fail(error.code)
             case .failure(let error):
-                // Members wait as for new records. Some clients end at an error of the coordinator.
+                // Keep fetches parked, because some clients treat a coordinator error as fatal.
                 logProblem(error.code)
                 loadLater()
             }
@@ -122,8 +135,8 @@ final class SharePartitionLeader {
         }
     }
 
-    /// Begins the state of a group that must do the records, and that no member has joined yet.
-    private func beginState() {
+    /// Initializes the state of a queue's required group before any member has joined.
+    private func initializeState() {
         states.initialize(stateKey, stateEpoch: ShareState.firstEpoch, startOffset: nil) { [self] code in
             guard !isClosed else { return }
             if code.isError { loadLater() } else { load() }
@@ -134,16 +147,17 @@ final class SharePartitionLeader {
         state = .failed(code)
         waitingSince = nil
         cursor?.onChange()
-        group.localGroups.kept.finishLoading(stateKey)
-        guard wasAsked, !group.sessions.isEmpty else { return group.remove(self) }
+        group.localGroups.preloader.finishLoading(stateKey)
+        guard wasFetched, !group.sessions.isEmpty else { return group.remove(self) }
         logProblem(code)
         group.serveParked()
     }
 
     private func logProblem(_ code: ErrorCode) {
         context.logger.warning(
-            "share", "cannot find where a share group is in a partition; trying again",
-            [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")], atMostEvery: .seconds(10))
+            "share", message: "cannot find where a share group is in a partition; trying again",
+            fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
+            atMostEvery: .seconds(10))
     }
 
     private func begin(with stored: ShareState) {
@@ -160,26 +174,32 @@ final class SharePartitionLeader {
             if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
         }
         guard let start = stored.startOffset else {
-            return duties == nil && !wasAsked ? fail(.invalidRequest) : findStart(stored.stateEpoch)
+            return retention == nil && !wasFetched ? fail(.invalidRequest) : findStart(stored.stateEpoch)
         }
         guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
-        var window = SharePartition(stored, startOffset: start, group.settings.window, moment)
-        // An offset that was reset, or stored by an older release, is protected only once the epochs are stored with it.
+        var window = SharePartition(stored, startOffset: start, settings: group.settings.window, moment: moment)
+        // An offset that was reset, or stored by an older release, is protected only once the epochs are stored with
+        // it.
         if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
         activate(window)
     }
 
-    /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has stored that.
+    /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has
+    /// stored that.
     private func truncate(_ stored: ShareState, to end: Int64) {
         let start = min(stored.startOffset ?? end, end)
-        // Apache Kafka and older releases ignore a truncation. A reset also discards valid acknowledgements, but skips nothing.
+        // Apache Kafka and older releases ignore a truncation. A reset also discards valid acknowledgements, but skips
+        // nothing.
         guard !hasTruncated else {
-            return states.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) { [self] _ in loadLater() }
+            return states.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) { [self] _ in
+                loadLater()
+            }
         }
         // The log may grow until the state is read again.
         truncationEnd = end
         states.write(
-            stateKey, ShareWrite(startOffset: start, completeCount: 0, batches: []), stateEpoch: stored.stateEpoch,
+            stateKey, change: ShareWrite(startOffset: start, completeCount: 0, batches: []),
+            stateEpoch: stored.stateEpoch,
             leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint, truncatingAt: end
         ) { [self] code in
             guard !isClosed else { return }
@@ -187,8 +207,11 @@ final class SharePartitionLeader {
             hasTruncated = true
             context.logger.warning(
                 "share",
-                "a share group was ahead of its log, which has probably lost records; new records at these offsets are delivered",
-                [("group", group.id), ("partition", "\(replica.id)"), ("offsets", "\(end)-\(stored.endOffset - 1)")], isEvery: true)
+                message:
+                    "a share group was ahead of its log, which has probably lost records; new records at these offsets are delivered",
+                fields: [
+                    ("group", group.id), ("partition", "\(replica.id)"), ("offsets", "\(end)-\(stored.endOffset - 1)"),
+                ], bypassRateLimit: true)
             load()
         }
     }
@@ -204,18 +227,20 @@ final class SharePartitionLeader {
         self.window.forgetExpiries()
         state = .active
         waitingSince = nil
-        group.localGroups.kept.finishLoading(stateKey)
+        group.localGroups.preloader.finishLoading(stateKey)
         update()
         group.serveParked()
     }
 
-    /// Decides where the group begins. Members get records when that is stored: another leader would decide anew.
+    /// Chooses the start offset. Delivery waits until it is stored, because another leader could choose differently.
     private func findStart(_ stateEpoch: Int32) {
         let finish = { (offset: Offset) in
-            self.activate(SharePartition(startOffset: offset.rawValue, stateEpoch: stateEpoch, self.group.settings.window))
+            self.activate(
+                SharePartition(
+                    startOffset: offset.rawValue, stateEpoch: stateEpoch, settings: self.group.settings.window))
         }
-        // A group that must do the records passes over none.
-        switch duties == nil ? group.settings.start : .earliest {
+        // A queue's required group must not skip records.
+        switch retention == nil ? group.settings.start : .earliest {
         case .earliest: finish(replica.log.startOffset)
         case .latest: finish(replica.highWatermark)
         case .age(let age):
@@ -230,8 +255,8 @@ final class SharePartitionLeader {
         }
     }
 
-    /// Compares the window with the stored state, which may have been set from outside while the group had no members. The window is given
-    /// up if it belongs to another state; the next fetch reads that.
+    /// Checks whether the group's offsets were reset. If so, unloads the share partition, and the next fetch loads the
+    /// new state.
     func verify() {
         guard case .active = state, !isVerifying else { return }
         isVerifying = true
@@ -239,41 +264,42 @@ final class SharePartitionLeader {
             guard !isClosed else { return }
             isVerifying = false
             switch result {
-            case .success(let stored): if !window.continues(stored) { group.remove(self) }
-            // Without the coordinator nobody can have changed the state, and each write asks again.
-            case .failure(let error): if error.code.endsWindow { group.remove(self) }
+            case .success(let stored): if !window.matches(stored) { group.remove(self) }
+            // A reset needs the coordinator too, and each write checks the state epoch again.
+            case .failure(let error): if error.code.invalidatesState { group.remove(self) }
             }
             group.serveParked()
         }
     }
 
-    /// Whether no other broker can have led the partition for long. While no controller is known to have this broker as a leader, the
-    /// coordinator of the state must say so: it refuses a leader when another one has read the state.
+    /// Whether this broker can be sure of its leadership. Without a controller session, only a recent state write
+    /// proves it: the coordinator rejects writes once a newer leader has read the state.
     var isConfirmed: Bool { loop.now < max(context.node.sessionEnd, confirmedUntil) }
 
-    /// Asks the coordinator of the state whether this broker still leads the partition. Waiting fetches learn it.
+    /// Confirms leadership with a state write, and then wakes the parked fetches.
     func confirm() {
         guard !window.isWriting else { return }
         window.requestWrite()
         if !isWaitingToRetry { update() }
     }
 
-    /// Runs `work` on the pool, then `then` here, unless the window was closed meanwhile.
-    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
-        context.runOnPool(work) { if !self.isClosed { then($0) } }
+    /// Runs `work` on the pool. Drops the result if the share partition has closed meanwhile.
+    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void) {
+        context.runOnPool(work) { if !self.isClosed { completion($0) } }
     }
 
     // MARK: Changes
 
-    /// Records acknowledgements of a member. `completion` runs when they are stored, or cannot be.
+    /// Applies a member's acknowledgements. Completes when their write succeeds or fails.
     func acknowledge(
-        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], _ completion: @escaping (ShareResult) -> Void
+        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], completion: @escaping (ShareResult) -> Void
     ) {
         guard case .active = state else { return completion(ShareResult(.unknownTopicOrPartition)) }
         window.updateLogStart(replica.log.startOffset.rawValue)
-        for holder in holders { takers.seeAgain(holder, at: loop.now) }
+        for holder in holders { members.recordAcknowledgement(holder, at: loop.now) }
         do throws(ShareAcknowledgeError) {
-            let needed = try window.acknowledge(acknowledgements, by: holders, mayWrite: !isWaitingToRetry, moment)
+            let needed = try window.acknowledge(
+                acknowledgements, by: holders, mayWrite: !isWaitingToRetry, moment: moment)
             if case .none = needed { return completion(ShareResult(.none)) }
             for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
             waiting.append(completion)
@@ -284,7 +310,7 @@ final class SharePartitionLeader {
         }
     }
 
-    /// Writes what has changed. `completion` runs when that is stored, or cannot be.
+    /// Writes the pending changes, and reports the result.
     func store(_ completion: @escaping (ShareResult) -> Void) {
         guard case .active = state else { return completion(ShareResult(.notLeaderOrFollower)) }
         waiting.append(completion)
@@ -294,44 +320,46 @@ final class SharePartitionLeader {
 
     func release(_ holder: Int32) {
         guard !isClosed else { return }
-        takers.remove(holder)
-        var returned = window.release(holder, moment)
-        // Records may have waited for this member.
-        returned.isDeliverable = true
-        handle(returned)
+        members.remove(holder)
+        var effects = window.release(holder, moment: moment)
+        // Records may have been reserved for this member.
+        effects.isDeliverable = true
+        handle(effects)
     }
 
-    func handle(_ returned: SharePartition.Returned) {
-        for records in returned.givenUp { group.localGroups.losses.record(records, of: self) }
+    func handle(_ effects: SharePartition.Effects) {
+        for records in effects.discarded { group.localGroups.losses.record(records, of: self) }
         update()
-        if returned.isDeliverable || group.settings.hasSingleActive { group.serveParked() }
+        if effects.isDeliverable || group.settings.hasSingleActive { group.serveParked() }
     }
 
-    /// Begins what the state of the window asks for: a write, a timer, dead letters, a read of expiries.
+    /// Starts whatever the current state needs: a write, a timer, dead letters or an expiry scan.
     func update() {
         guard case .active = state else { return }
-        if isKept {
-            // Before the log is looked at, so that no record is missed.
-            watchGrowth()
+        if hasBackgroundWork {
+            // Watch before reading the log, so that no append is missed.
+            watchAppends()
             window.updateLogStart(replica.log.startOffset.rawValue)
-            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = passVoids() }
-            duties?.update()
+            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = skipEmptyBatches() }
+            retention?.update()
             readExpiries()
         }
         if !isWaitingToRetry, let write = window.beginWrite(moment) { send(write) }
         if !isWaitingToRetry, !window.isWriting { waitingSince = nil }
-        arm()
-        deadLetters.begin()
+        scheduleTimer()
+        deadLetters.writeNext()
         cursor?.onChange()
     }
 
     private func send(_ write: ShareWrite) {
         precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
-        (inFlight, waiting) = (waiting, [])
+        inFlight = waiting
+        waiting = []
         lastWrite = loop.now
         waitingSince = waitingSince ?? lastWrite
         states.write(
-            stateKey, write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint
+            stateKey, change: write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue,
+            checkpoint: encodedCheckpoint
         ) { [self] code in
             finishWrite(code)
         }
@@ -343,38 +371,39 @@ final class SharePartitionLeader {
         let finished = inFlight
         inFlight = []
         let result = ShareResult(code.forMembers)
-        if code.endsWindow {
+        if code.invalidatesState {
             group.remove(self)
             for completion in finished { completion(result) }
             return group.serveParked()
         }
         if code == .none { waitingSince = nil }
         let wasConfirmed = isConfirmed
-        let returned = window.finishWrite(isStored: code == .none, moment)
+        let effects = window.finishWrite(isStored: code == .none, moment: moment)
         for completion in finished { completion(result) }
         if code == .none {
             writeBackoff.reset()
             confirmedUntil = min(
-                loop.now + SharePartitionLeader.confirmationTime, lastWrite + group.localGroups.confirmationAgeMax)
+                loop.now + SharePartitionLeader.confirmationTime, lastWrite + group.localGroups.maxConfirmationAge)
             if !wasConfirmed { group.serveParked() }
         } else {
             context.logger.warning(
-                "share", "cannot store the state of a share partition; trying again",
-                [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")], atMostEvery: .seconds(10))
+                "share", message: "cannot store the state of a share partition; trying again",
+                fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
+                atMostEvery: .seconds(10))
             isWaitingToRetry = true
             _ = loop.schedule(at: loop.now + writeBackoff.next()) { [weak self] in
                 self?.isWaitingToRetry = false
                 self?.update()
             }
         }
-        handle(returned)
+        handle(effects)
         group.removeIfUnused(self)
     }
 
     // MARK: Time
 
-    /// Sets the timer, unless it fires early enough.
-    private func arm() {
+    /// Does nothing if the timer is already early enough.
+    private func scheduleTimer() {
         guard let deadline = window.nextDeadline else { return }
         if let timer {
             guard deadline < timer.deadline else { return }
@@ -391,38 +420,39 @@ final class SharePartitionLeader {
         group.removeIfUnused(self)
     }
 
-    /// Ends the locks and delays that are over, and gives up the records that have expired.
-    func handleDeadlines() -> SharePartition.Returned {
-        guard let deadline = window.nextDeadline, deadline <= loop.now else { return SharePartition.Returned() }
-        let returned = window.expire(moment)
-        group.localGroups.counters.expired += returned.lostCount
-        return returned
+    /// Processes lock timeouts, retry delays and record expiry.
+    func handleDeadlines() -> SharePartition.Effects {
+        guard let deadline = window.nextDeadline, deadline <= loop.now else { return SharePartition.Effects() }
+        let effects = window.expire(moment)
+        group.localGroups.counters.expired += effects.revokedCount
+        return effects
     }
 
-    /// Wakes the fetches of the group when the log has more records than now.
-    func watchGrowth() {
-        guard growth == nil, !isClosed else { return }
+    /// Wakes the group's fetches when the high watermark advances.
+    func watchAppends() {
+        guard appendWatch == nil, !isClosed else { return }
         let owner = Confined(self, to: loop)
-        let grown: @Sendable () -> Void = {
-            owner.confinement.post { owner.value.handleGrowth() }
+        let onAppend: @Sendable () -> Void = {
+            owner.confinement.post { owner.value.handleAppend() }
         }
-        growth = replica.watch(above: replica.highWatermark, notify: grown)
-        if growth == nil { grown() }
+        appendWatch = replica.watch(above: replica.highWatermark, notify: onAppend)
+        if appendWatch == nil { onAppend() }
     }
 
-    private func handleGrowth() {
+    private func handleAppend() {
         guard !isClosed else { return }
-        growth = nil
+        appendWatch = nil
         group.serveParked()
-        guard isKept else { return }
+        guard hasBackgroundWork else { return }
         update()
         group.removeIfUnused(self)
     }
 
-    // MARK: End
+    // MARK: Metadata changes and unloading
 
     func updateView(_ view: ClusterView) {
-        guard replica.leaderEpoch == leaderEpoch, let topic = view.topic(key.topicId), topic.replicas[key.partition] === replica
+        guard replica.leaderEpoch == leaderEpoch, let topic = view.topic(key.topicId),
+            topic.replicas[key.partition] === replica
         else {
             return group.remove(self)
         }
@@ -436,35 +466,36 @@ final class SharePartitionLeader {
         if topic.configuration.queue.ttl != queue.ttl { window.forgetExpiries() }
         queue = topic.configuration.queue
         guard queue.groups(ofTopic: topic.name).contains(group.id) else {
-            duties?.close()
-            duties = nil
+            retention?.close()
+            retention = nil
             return
         }
-        duties = duties ?? QueueDuties(self)
-        duties?.applySettings()
+        retention = retention ?? QueueRetention(self)
+        retention?.applySettings()
     }
 
-    /// Whether the window has work when no member is there: records expire, or the group must do them.
-    var isKept: Bool { duties != nil || queue.ttl != nil || replica.hasSeenTtl.load(ordering: .relaxed) }
+    /// Whether the share partition has work without members: expiry or queue retention.
+    var hasBackgroundWork: Bool { retention != nil || queue.ttl != nil || replica.hasSeenTtl.load(ordering: .relaxed) }
 
-    /// Whether the window can be removed, since members are gone and the stored state says all.
-    func mayEnd() -> Bool {
-        guard cursor == nil, isIdle, !(isKept && isReading) else { return false }
-        if passVoids() { update() }
-        return isIdle && !(isKept && isActive && replica.hasRecords)
+    /// Whether the share partition can be unloaded without losing state or pending work.
+    func mayUnload() -> Bool {
+        guard cursor == nil, isIdle, !(hasBackgroundWork && isReading) else { return false }
+        if skipEmptyBatches() { update() }
+        return isIdle && !(hasBackgroundWork && isActive && replica.hasRecords)
     }
 
-    /// Passes over what the log has behind the last record that is done, if it is nothing for members, such as the end of a transaction.
-    /// No member would come for it, and the group would seem to have a record left. Returns whether there was something.
-    private func passVoids() -> Bool {
+    /// Advances past trailing batches without deliverable records, such as transaction markers, which would otherwise
+    /// count as lag forever. Returns whether it advanced.
+    private func skipEmptyBatches() -> Bool {
         guard case .active = state, window.startOffset == window.endOffset, window.endOffset < readableEnd.rawValue,
-            let batches = try? read(from: Offset(window.endOffset), readableEnd, recordsMax: 500, bytesMax: 64 << 10),
+            let batches = try? read(
+                from: Offset(window.endOffset), limit: readableEnd, maxRecords: 500, maxBytes: 64 << 10),
             let descriptions = try? describe(batches)
         else { return false }
-        return window.passVoids(descriptions)
+        return window.skipEmptyBatches(descriptions)
     }
 
-    /// Whether the window has nothing that is not in the stored state.
+    /// Whether the stored state fully describes the share partition.
     private var isIdle: Bool {
         guard case .active = state else { return true }
         let counts = window.counts
@@ -475,25 +506,27 @@ final class SharePartitionLeader {
         guard !isClosed else { return }
         state = .closed
         cursor?.onChange()
-        duties?.close()
-        group.localGroups.kept.finishLoading(stateKey)
+        retention?.close()
+        group.localGroups.preloader.finishLoading(stateKey)
         if let timer { loop.cancel(timer.token) }
         timer = nil
-        if let growth { replica.unwatch(growth) }
-        growth = nil
+        if let appendWatch { replica.unwatch(appendWatch) }
+        appendWatch = nil
         let open = inFlight + waiting
-        (inFlight, waiting) = ([], [])
+        inFlight = []
+        waiting = []
         for completion in open { completion(ShareResult(.notLeaderOrFollower)) }
     }
 }
 
 extension ErrorCode {
-    /// Whether a window with this error of its state is outdated. A state that is gone makes the request invalid.
-    fileprivate var endsWindow: Bool {
-        [.fencedLeaderEpoch, .fencedStateEpoch, .unknownTopicOrPartition, .groupIdNotFound, .invalidRequest].contains(self)
+    /// Whether this coordinator error means that the loaded state is outdated. A deleted state gives INVALID_REQUEST.
+    fileprivate var invalidatesState: Bool {
+        [.fencedLeaderEpoch, .fencedStateEpoch, .unknownTopicOrPartition, .groupIdNotFound, .invalidRequest].contains(
+            self)
     }
 
-    /// The error that members get for their acknowledgements if the coordinator of the state has refused these.
+    /// Maps a coordinator error to the acknowledgement error for members.
     fileprivate var forMembers: ErrorCode {
         switch self {
         case .none, .groupIdNotFound, .unknownTopicOrPartition, .kafkaStorageError: self
@@ -508,12 +541,14 @@ extension ShareResult {
     fileprivate init(_ error: ShareAcknowledgeError) {
         switch error {
         case .notDelivered(let offset):
-            self.init(.invalidRequest, "The record at offset \(offset) was not delivered to any member.")
+            self.init(.invalidRequest, message: "The record at offset \(offset) was not delivered to any member.")
         case .notHeld(let offset):
             self.init(
-                .invalidRecordState, "The member does not have the record at offset \(offset), or has acknowledged it already.")
+                .invalidRecordState,
+                message: "The member does not have the record at offset \(offset), or has acknowledged it already.")
         case .renewalIsOff:
-            self.init(.invalidRecordState, "The group renews no locks: share.renew.acknowledge.enable is false.")
+            self.init(
+                .invalidRecordState, message: "The group renews no locks: share.renew.acknowledge.enable is false.")
         }
     }
 }

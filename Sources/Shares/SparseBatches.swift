@@ -1,8 +1,9 @@
 // Remembers which offsets of sparse batches have records.
 //
-// Delayed delivery, deduplication and compaction leave gaps inside a batch, which its header does not locate. A fetch with an exact
-// record limit must skip them: if it acquires only gaps, the Java client waits for its whole poll timeout while records are ready.
-// Finding the gaps means decoding the batch, so the thread pool scans ahead and the event loop looks up the result.
+// Delayed delivery, deduplication and compaction leave gaps inside a batch, which its header does not locate. A fetch
+// with an exact record limit must skip them: if it acquires only gaps, the Java client waits for its whole poll timeout
+// while records are ready. Finding the gaps means decoding the batch, so the thread pool scans ahead and the event loop
+// looks up the result.
 
 import Basics
 import Log
@@ -15,10 +16,12 @@ struct SparseBatches {
         /// The offsets that have records, ascending.
         private(set) var stored: [ClosedRange<Int64>] = []
 
-        /// Scans from `batch` on. Blocks on the disk. A batch that cannot be decoded counts as full, so members can still reject it.
+        /// Scans from `batch` on. Blocks on the disk. A batch that cannot be decoded counts as full, so members can
+        /// still reject it.
         init(from batch: LoggedBatch, below limit: Offset, in log: PartitionLog) {
             let first = batch.header.baseOffset
-            let reader = TraitReader(log: log, range: first..<limit, countMax: TraitReader.countMax, isCommittedOnly: false)
+            let reader = TraitReader(
+                log: log, range: first..<limit, maxCount: TraitReader.maxCount, isCommittedOnly: false)
             guard let found = try? reader.read().get(), found.last >= batch.header.lastOffset.rawValue else {
                 covered = first.rawValue...batch.header.lastOffset.rawValue
                 stored = [covered]
@@ -44,15 +47,17 @@ struct SparseBatches {
         scans = scans.filter { $0.covered != scan.covered }.suffix(SparseBatches.maxScans - 1) + [scan]
     }
 
-    /// Replaces the description of each sparse batch by its runs of records. Stops before the first one that no scan covers.
+    /// Replaces the description of each sparse batch by its runs of records. Stops before the first one that no scan
+    /// covers.
     func split(_ descriptions: [ShareLogBatch], of batches: [LoggedBatch]) -> [ShareLogBatch] {
         var parts: [ShareLogBatch] = []
         for (whole, batch) in zip(descriptions, batches) {
-            guard batch.isSparse, !whole.isVoid else {
+            guard batch.isSparse, !whole.isSkipped else {
                 parts.append(whole)
                 continue
             }
-            guard let scan = scans.last(where: { $0.covered.contains(whole.first) && $0.covered.contains(whole.last) }) else {
+            guard let scan = scans.last(where: { $0.covered.contains(whole.first) && $0.covered.contains(whole.last) })
+            else {
                 break
             }
             var next = whole.first
@@ -61,7 +66,7 @@ struct SparseBatches {
                 parts.append(ShareLogBatch(first: max(run.lowerBound, whole.first), last: last))
                 next = last + 1
             }
-            if next <= whole.last { parts.append(ShareLogBatch(first: next, last: whole.last, isVoid: true)) }
+            if next <= whole.last { parts.append(ShareLogBatch(first: next, last: whole.last, isSkipped: true)) }
         }
         return parts
     }

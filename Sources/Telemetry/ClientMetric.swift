@@ -1,12 +1,12 @@
-// The metrics that a client pushes: a message of OpenTelemetry (OTLP, `MetricsData`), of which only names, labels and numbers are
-// kept.
+// Decodes client metrics from an OpenTelemetry (OTLP) `MetricsData` message, keeping only names, labels and numeric
+// values.
 
 package import Bytes
 
-/// One value of a client.
+/// One data point from a client.
 package struct ClientMetric: Hashable, Sendable {
-    private static let textMax = 200
-    private static let labelsMax = 8
+    private static let maxText = 200
+    private static let maxLabels = 8
 
     package var name: String
     /// `topic="orders", partition="0"`; empty for most.
@@ -15,8 +15,8 @@ package struct ClientMetric: Hashable, Sendable {
 }
 
 extension ClientMetric {
-    /// Reads the whole of a message, and returns its first `countMax` values.
-    package static func all(in bytes: ByteSlice, countMax: Int) throws(DecodeError) -> [ClientMetric] {
+    /// Reads the whole of a message, and returns its first `maxCount` values.
+    package static func all(in bytes: ByteSlice, maxCount: Int) throws(DecodeError) -> [ClientMetric] {
         var found: [ClientMetric] = []
         // MetricsData.resource_metrics, ResourceMetrics.scope_metrics, ScopeMetrics.metrics
         try ProtobufFields.each(of: bytes) { (number, resource) throws(DecodeError) in
@@ -24,14 +24,14 @@ extension ClientMetric {
             try ProtobufFields.each(of: resource) { (number, scope) throws(DecodeError) in
                 guard number == 2 else { return }
                 try ProtobufFields.each(of: scope) { (number, metric) throws(DecodeError) in
-                    if number == 2 { try read(metric, countMax, into: &found) }
+                    if number == 2 { try read(metric, maxCount: maxCount, into: &found) }
                 }
             }
         }
         return found
     }
 
-    private static func read(_ metric: ByteSlice, _ countMax: Int, into found: inout [ClientMetric]) throws(DecodeError) {
+    private static func read(_ metric: ByteSlice, maxCount: Int, into found: inout [ClientMetric]) throws(DecodeError) {
         var name = ""
         var points: [(isNumber: Bool, bytes: ByteSlice)] = []
         try ProtobufFields.each(of: metric) { (number, bytes) throws(DecodeError) in
@@ -40,13 +40,15 @@ extension ClientMetric {
             // gauge, sum; histogram, exponential_histogram, summary
             case 5, 7, 9, 10, 11:
                 try ProtobufFields.each(of: bytes) { (field, point) throws(DecodeError) in
-                    if field == 1, found.count + points.count < countMax { points.append((number < 9, point)) }
+                    if field == 1, found.count + points.count < maxCount { points.append((number < 9, point)) }
                 }
             default: return
             }
         }
         for point in points {
-            guard let (value, labels) = point.isNumber ? try numberPoint(point.bytes) : try distributionPoint(point.bytes) else {
+            guard
+                let (value, labels) = point.isNumber ? try numberPoint(point.bytes) : try distributionPoint(point.bytes)
+            else {
                 continue
             }
             found.append(ClientMetric(name: name, labels: labels, value: value))
@@ -55,12 +57,13 @@ extension ClientMetric {
 
     /// NumberDataPoint: as_double 4, as_int 6, attributes 7. Nil without a value.
     private static func numberPoint(_ point: ByteSlice) throws(DecodeError) -> (Double, String)? {
-        var (value, labels) = (Double?.none, [String]())
+        var value: Double?
+        var labels: [String] = []
         var fields = ProtobufFields(point)
         while let (number, field) = try fields.next() {
             switch (number, field) {
-            case (4, .wide(let bits)): value = Double(bitPattern: bits)
-            case (6, .wide(let bits)): value = Double(Int64(bitPattern: bits))
+            case (4, .fixed64(let bits)): value = Double(bitPattern: bits)
+            case (6, .fixed64(let bits)): value = Double(Int64(bitPattern: bits))
             case (7, .bytes(let bytes)): try add(bytes, to: &labels)
             default: continue
             }
@@ -68,20 +71,23 @@ extension ClientMetric {
         return value.map { ($0, labels.joined(separator: ", ")) }
     }
 
-    /// The mean of a histogram or summary: count 4, sum 5. Their attributes have different numbers, and are left out.
+    /// The mean of a histogram or summary (count is field 4, sum is field 5). Attributes are skipped, because their
+    /// field numbers differ by type.
     private static func distributionPoint(_ point: ByteSlice) throws(DecodeError) -> (Double, String)? {
-        var (count, sum) = (0.0, 0.0)
+        var count = 0.0
+        var sum = 0.0
         var fields = ProtobufFields(point)
         while let (number, field) = try fields.next() {
-            if case (4, .wide(let bits)) = (number, field) { count = Double(bits) }
-            if case (5, .wide(let bits)) = (number, field) { sum = Double(bitPattern: bits) }
+            if case (4, .fixed64(let bits)) = (number, field) { count = Double(bits) }
+            if case (5, .fixed64(let bits)) = (number, field) { sum = Double(bitPattern: bits) }
         }
         return count > 0 ? (sum / count, "") : nil
     }
 
-    /// KeyValue: key 1, value 2. AnyValue: a text 1, a flag 2, an integer 3, a number 4.
+    /// Field numbers of KeyValue: key 1, value 2. Of AnyValue: string 1, bool 2, int 3, double 4.
     private static func add(_ attribute: ByteSlice, to labels: inout [String]) throws(DecodeError) {
-        var (key, value) = ("", "")
+        var key = ""
+        var value = ""
         try ProtobufFields.each(of: attribute) { (number, bytes) throws(DecodeError) in
             guard number == 2 else {
                 if number == 1 { key = text(bytes) }
@@ -93,13 +99,13 @@ extension ClientMetric {
                 case (1, .bytes(let bytes)): value = text(bytes)
                 case (2, .integer(let flag)): value = flag == 0 ? "false" : "true"
                 case (3, .integer(let bits)): value = "\(Int64(bitPattern: bits))"
-                case (4, .wide(let bits)): value = "\(Double(bitPattern: bits))"
+                case (4, .fixed64(let bits)): value = "\(Double(bitPattern: bits))"
                 default: continue
                 }
             }
         }
-        if labels.count < labelsMax { labels.append("\(key)=\"\(value)\"") }
+        if labels.count < maxLabels { labels.append("\(key)=\"\(value)\"") }
     }
 
-    private static func text(_ bytes: ByteSlice) -> String { bytes.prefix(textMax).string }
+    private static func text(_ bytes: ByteSlice) -> String { bytes.prefix(maxText).string }
 }

@@ -1,16 +1,15 @@
-// The fields of one protobuf message, in the order in which they were written. Nested messages are bytes, which the caller reads
-// by another value of this type: so the depth is that of the caller's code, whatever was sent.
+// Iterates over the fields of one protobuf message in wire order. Nested messages are returned as bytes for the caller
+// to parse, so the input cannot control the recursion depth.
 
 import Bytes
 
 struct ProtobufFields {
     enum Value {
         case integer(UInt64)
-        /// Eight bytes: a whole or a floating-point number.
-        case wide(UInt64)
-        /// Four bytes.
-        case narrow(UInt32)
-        /// A text, or a nested message.
+        /// A 64-bit integer or a double.
+        case fixed64(UInt64)
+        case fixed32(UInt32)
+        /// A string or a nested message.
         case bytes(ByteSlice)
     }
 
@@ -25,18 +24,18 @@ struct ProtobufFields {
         guard key >> 3 > 0 else { throw reader.failure(.invalidValue("field 0"), "field") }
         switch key & 7 {
         case 0: return (key >> 3, .integer(try reader.readUnsignedVarlong("integer")))
-        case 1: return (key >> 3, .wide(try reader.readInteger(UInt64.self, "number").byteSwapped))
+        case 1: return (key >> 3, .fixed64(try reader.readInteger(UInt64.self, "number").byteSwapped))
         case 2:
             let length = try reader.readUnsignedVarlong("length")
-            return (key >> 3, .bytes(try reader.readSlice(Int(clamping: length), "bytes")))
-        case 5: return (key >> 3, .narrow(try reader.readInteger(UInt32.self, "number").byteSwapped))
+            return (key >> 3, .bytes(try reader.readSlice(Int(clamping: length), field: "bytes")))
+        case 5: return (key >> 3, .fixed32(try reader.readInteger(UInt32.self, "number").byteSwapped))
         default: throw reader.failure(.invalidValue("wire type \(key & 7)"), "field")
         }
     }
 
-    /// Calls `body` with each field that has bytes.
+    /// Calls `body` with each length-delimited field.
     static func each(
-        of bytes: ByteSlice, _ body: (_ number: UInt64, _ bytes: ByteSlice) throws(DecodeError) -> Void
+        of bytes: ByteSlice, body: (_ number: UInt64, _ bytes: ByteSlice) throws(DecodeError) -> Void
     ) throws(DecodeError) {
         var fields = ProtobufFields(bytes)
         while let (number, value) = try fields.next() {

@@ -1,22 +1,24 @@
-// The metrics of one push, unpacked and read within limits: a few bytes can unpack to very many.
+// Decompresses and decodes the metrics of one PushTelemetry request, with limits that guard against decompression
+// bombs.
 
 import Records
 import Basics
 package import WireProtocol
 
 extension TelemetryTable.Push {
-    /// Values that are shown of a client.
-    private static let valuesMax = 500
+    /// The maximum number of data points shown per client.
+    private static let maxValues = 500
 
-    /// Reads the metrics. `unpackedMax` is the most bytes that they may have when unpacked.
-    package func metrics(unpackedMax: Int) throws -> [ClientMetric] {
-        try ClientMetric.all(in: try compression.decompress(bytes, limit: unpackedMax), countMax: TelemetryTable.Push.valuesMax)
+    /// Decodes the metrics.
+    package func metrics(maxDecompressedBytes: Int) throws -> [ClientMetric] {
+        try ClientMetric.all(
+            in: try compression.decompress(bytes, limit: maxDecompressedBytes), maxCount: TelemetryTable.Push.maxValues)
     }
 
-    /// Why the metrics cannot be taken; none if they can.
-    package func rejection(unpackedMax: Int) -> ErrorCode {
+    /// The error code if the metrics cannot be decoded; otherwise `.none`.
+    package func rejection(maxDecompressedBytes: Int) -> ErrorCode {
         do {
-            _ = try metrics(unpackedMax: unpackedMax)
+            _ = try metrics(maxDecompressedBytes: maxDecompressedBytes)
             return .none
         } catch CompressionError.tooLarge {
             return .telemetryTooLarge

@@ -1,16 +1,16 @@
-// A client that asks which metrics it shall push.
+// The client attributes that telemetry subscriptions match against (KIP-714).
 
 package import Basics
 import Configuration
 package import Environment
 
 package struct TelemetryClient: Hashable, Sendable {
-    /// The id of the instance, which a broker gave it.
+    /// The client instance ID, assigned by a broker.
     package var instance: Uuid
     package var software: ClientSoftware
     package var address: SocketAddress
 
-    package init(_ instance: Uuid, _ software: ClientSoftware, _ address: SocketAddress) {
+    package init(_ instance: Uuid, software: ClientSoftware, address: SocketAddress) {
         self.instance = instance
         self.software = software
         self.address = address

@@ -1,4 +1,5 @@
-// Which metrics clients shall push, and how often: the subscriptions in the metadata (KIP-714). A client has all that match it.
+// Client metrics subscriptions from the cluster metadata (KIP-714): which metrics to push, and how often. All
+// subscriptions that match a client are combined.
 
 import Basics
 import Bytes
@@ -17,17 +18,18 @@ package struct TelemetrySubscriptions: Sendable {
     private static let all = "*"
 
     private var subscriptions: [Subscription] = []
-    /// The expressions of all subscriptions that can be read, by their texts.
+    /// The compiled regexes of all subscriptions, by source text. Invalid ones are omitted.
     private var patterns: [String: NamePattern] = [:]
-    /// Those of the last image, which shares their memory.
+    /// The last image's configurations, shared copy-on-write.
     private var configurations = SharedDictionary<ConfigurationResource, [String: String]>()
 
     package init() {}
 
-    /// Takes the subscriptions of `image`, and returns whether they are others than before.
+    /// Loads the subscriptions from `image` and returns whether they changed.
     mutating func update(_ image: ClusterImage) -> Bool {
         defer { configurations = image.configurations }
-        guard image.configurations.changedKeys(since: configurations).contains(where: { $0.kind == .clientMetrics }) else {
+        guard image.configurations.changedKeys(since: configurations).contains(where: { $0.kind == .clientMetrics })
+        else {
             return false
         }
         let own = image.configurations.filter { $0.key.kind == .clientMetrics }.sorted { $0.key < $1.key }
@@ -39,14 +41,16 @@ package struct TelemetrySubscriptions: Sendable {
         }
         guard newest != subscriptions else { return false }
         let texts = Set(newest.flatMap(\.matches).map(\.expression))
-        patterns = texts.reduce(into: [:]) { [patterns] found, text in found[text] = patterns[text] ?? (try? NamePattern(text)) }
+        patterns = texts.reduce(into: [:]) { [patterns] found, text in
+            found[text] = patterns[text] ?? (try? NamePattern(text))
+        }
         subscriptions = newest
         return true
     }
 
     package var isEmpty: Bool { subscriptions.isEmpty }
 
-    /// Returns what is wrong with the expressions in a value of the key `match`; nil if they can be used.
+    /// Validates the regexes in a `match` setting. Returns an error message, or nil if they are valid.
     package static func problem(withMatch text: String) -> String? {
         for entry in splitList(text) {
             guard let match = ClientMatch(entry) else { continue }
@@ -60,11 +64,13 @@ package struct TelemetrySubscriptions: Sendable {
         return nil
     }
 
-    /// What `client` shall do.
+    /// The combined subscription of `client`.
     func subscription(for client: TelemetryClient) -> ClientSubscription {
-        // An expression that cannot be read matches nobody.
+        // An invalid regex matches no client.
         let own = subscriptions.filter { subscription in
-            subscription.matches.allSatisfy { patterns[$0.expression]?.matches(client.value(of: $0.attribute)) ?? false }
+            subscription.matches.allSatisfy {
+                patterns[$0.expression]?.matches(client.value(of: $0.attribute)) ?? false
+            }
         }
         let wanted = Set(own.flatMap(\.metrics))
         let interval = own.map(\.interval).reduce(TelemetrySubscriptions.defaultInterval, min)
@@ -74,7 +80,7 @@ package struct TelemetrySubscriptions: Sendable {
     }
 }
 
-/// What one client shall push.
+/// The metrics that one client should push, and the interval.
 struct ClientSubscription: Hashable, Sendable {
     /// Prefixes of the names of metrics; `*` stands for all.
     var metrics: [String]
@@ -84,7 +90,8 @@ struct ClientSubscription: Hashable, Sendable {
     var id: Int32
 
     init(metrics: [String], interval: Int32, client: TelemetryClient) {
-        (self.metrics, self.interval) = (metrics, interval)
+        self.metrics = metrics
+        self.interval = interval
         let checksum = ByteSlice("\(metrics)\(interval)".utf8).crc32c()
         let instance = client.instance.high ^ client.instance.low
         id = Int32(truncatingIfNeeded: UInt64(checksum) ^ instance >> 32 ^ instance)

@@ -1,6 +1,7 @@
-// The clients that push metrics to this node, each with its last push. A node without subscriptions remembers nobody.
+// The clients that push metrics to this node (KIP-714), each with its last push. Subscription requests are not tracked
+// while there are no subscriptions.
 //
-// Pushes are kept as they came, compressed, and read when somebody looks at them.
+// Pushes are stored compressed, as received, and decoded on demand.
 
 package import Basics
 package import Bytes
@@ -9,11 +10,11 @@ package import Records
 package import WireProtocol
 
 package struct TelemetryTable: Sendable {
-    /// The limits of the table. The client that was silent for longest is removed when there are too many, and loses its push
-    /// when all pushes together are too large.
+    /// When there are too many clients, the least recently active one is evicted. When the stored pushes are too large,
+    /// that client's push is dropped.
     package struct Limits: Sendable {
         package var clients = 16_384
-        /// Of all pushes that are kept.
+        /// The total size of all stored pushes.
         package var bytes = 16 << 20
 
         package init() {}
@@ -26,11 +27,13 @@ package struct TelemetryTable: Sendable {
         package var bytes: ByteSlice
 
         package init(time: Timestamp, compression: CompressionType, bytes: ByteSlice) {
-            (self.time, self.compression, self.bytes) = (time, compression, bytes)
+            self.time = time
+            self.compression = compression
+            self.bytes = bytes
         }
     }
 
-    /// A client as others see it.
+    /// A client's entry in a listing.
     package struct Listed: Sendable {
         package var client: TelemetryClient
         /// The time between two pushes.
@@ -43,25 +46,26 @@ package struct TelemetryTable: Sendable {
         var subscription: ClientSubscription
         /// The revision of the subscriptions that `subscription` follows.
         var revision: Int
-        var askedAt: Instant?
+        var subscribedAt: Instant?
         var pushedAt: Instant?
         var usedAt: Instant
-        /// The client has asked since its last push. Its next one comes early, since clients spread their first pushes.
+        /// Whether the client has fetched its subscription since its last push. The next push may be early, because
+        /// clients add jitter to the first one.
         var mayPushEarly = false
         var isTerminating = false
-        /// The last push was refused in such a way that the client must ask again.
-        var mayAskAgain = false
+        /// Whether the last push failed with an error that requires the client to refetch its subscription.
+        var mayResubscribe = false
         var push: Push?
 
         var interval: Duration { .milliseconds(subscription.interval) }
 
         /// Whether the time between two requests has passed.
         func isDue(at now: Instant) -> Bool {
-            guard let last = [askedAt, pushedAt].compactMap(\.self).max() else { return true }
+            guard let last = [subscribedAt, pushedAt].compactMap(\.self).max() else { return true }
             return now - last >= interval
         }
 
-        func hasEnded(at now: Instant) -> Bool { now - usedAt > max(.seconds(60), interval * 3) }
+        func isExpired(at now: Instant) -> Bool { now - usedAt > max(.seconds(60), interval * 3) }
     }
 
     private static let sweepInterval: Duration = .seconds(60)
@@ -84,7 +88,7 @@ package struct TelemetryTable: Sendable {
         }
     }
 
-    /// Whether any client shall push. Without subscriptions the APIs are not announced, so that clients need not ask.
+    /// Whether any subscription exists. If none does, the telemetry APIs are not advertised, so clients do not poll.
     package mutating func hasSubscriptions(_ image: ClusterImage) -> Bool {
         update(image)
         return !subscriptions.isEmpty
@@ -92,41 +96,49 @@ package struct TelemetryTable: Sendable {
 
     // MARK: Requests
 
-    /// Tells a client what to push. `image` is the metadata of now.
+    /// Handles a GetTelemetrySubscriptions request. `image` is the current metadata.
     package mutating func subscribe(
-        _ client: TelemetryClient, _ image: ClusterImage, bytesMax: Int32, at now: Instant
+        _ client: TelemetryClient, image: ClusterImage, maxBytes: Int32, at now: Instant
     ) -> GetTelemetrySubscriptionsResponse {
         update(image)
         var entry = entry(client, at: now)
-        guard entry.mayAskAgain || entry.isDue(at: now) else {
+        guard entry.mayResubscribe || entry.isDue(at: now) else {
             return GetTelemetrySubscriptionsResponse { $0.errorCode = .throttlingQuotaExceeded }
         }
-        (entry.askedAt, entry.mayAskAgain, entry.mayPushEarly) = (now, false, true)
+        entry.subscribedAt = now
+        entry.mayResubscribe = false
+        entry.mayPushEarly = true
         if !subscriptions.isEmpty { keep(entry, at: now) }
         return GetTelemetrySubscriptionsResponse {
             $0.clientInstanceId = client.instance
             $0.subscriptionId = entry.subscription.id
             // The first is the one that clients choose.
-            $0.acceptedCompressionTypes = [CompressionType.zstd, .lz4, .gzip, .snappy].map { Int8(clamping: $0.rawValue) }
+            $0.acceptedCompressionTypes = [CompressionType.zstd, .lz4, .gzip, .snappy].map {
+                Int8(clamping: $0.rawValue)
+            }
             $0.pushIntervalMs = entry.subscription.interval
-            $0.telemetryMaxBytes = bytesMax
+            $0.telemetryMaxBytes = maxBytes
             $0.deltaTemporality = true
             $0.requestedMetrics = entry.subscription.metrics
         }
     }
 
-    /// Decides about a push before its metrics are read.
+    /// Validates a push before its metrics are decoded.
     package mutating func admit(
-        _ request: PushTelemetryRequest, of client: TelemetryClient, _ image: ClusterImage, bytesMax: Int32, at now: Instant
+        _ request: PushTelemetryRequest, of client: TelemetryClient, image: ClusterImage, maxBytes: Int32,
+        at now: Instant
     ) -> ErrorCode {
         guard client.instance != .zero, client.instance != .metadataTopic else { return .invalidRequest }
         update(image)
         var entry = entry(client, at: now)
-        let code = entry.rejection(of: request, bytesMax: bytesMax, at: now)
-        if !code.isError || code == .unknownSubscriptionId || code == .unsupportedCompressionType || code == .telemetryTooLarge {
-            (entry.pushedAt, entry.mayPushEarly) = (now, false)
+        let code = entry.rejection(of: request, maxBytes: maxBytes, at: now)
+        if !code.isError || code == .unknownSubscriptionId || code == .unsupportedCompressionType
+            || code == .telemetryTooLarge
+        {
+            entry.pushedAt = now
+            entry.mayPushEarly = false
         }
-        entry.mayAskAgain = code == .unknownSubscriptionId || code == .unsupportedCompressionType
+        entry.mayResubscribe = code == .unknownSubscriptionId || code == .unsupportedCompressionType
         entry.isTerminating = entry.isTerminating || request.terminating
         keep(entry, at: now)
         return code
@@ -146,7 +158,7 @@ package struct TelemetryTable: Sendable {
         }
     }
 
-    /// The connection of a client has ended.
+    /// Removes a client, for example when its connection closes.
     package mutating func remove(_ instance: Uuid) {
         byteCount -= entries.removeValue(forKey: instance)?.push?.bytes.count ?? 0
     }
@@ -154,13 +166,13 @@ package struct TelemetryTable: Sendable {
     // MARK: Entries
 
     private mutating func update(_ image: ClusterImage) {
-        // Each event loop gets new metadata at its own time.
+        // Ignore older images, because event loops receive metadata independently.
         guard image.endOffset > knownOffset else { return }
         knownOffset = image.endOffset
         if subscriptions.update(image) { revision += 1 }
     }
 
-    /// What is known of the client. A change of the subscriptions lets it begin anew.
+    /// Returns the client's entry. A subscription change resets everything except the stored push.
     private func entry(_ client: TelemetryClient, at now: Instant) -> Entry {
         let known = entries[client.instance]
         if let known, known.revision == revision { return known }
@@ -183,17 +195,17 @@ package struct TelemetryTable: Sendable {
     private mutating func sweep(at now: Instant) {
         if let sweptAt, now - sweptAt < TelemetryTable.sweepInterval { return }
         sweptAt = now
-        for (instance, entry) in entries where entry.hasEnded(at: now) { remove(instance) }
+        for (instance, entry) in entries where entry.isExpired(at: now) { remove(instance) }
     }
 }
 
 extension TelemetryTable.Entry {
-    /// Why a push is refused, in the order of Kafka.
-    fileprivate func rejection(of request: PushTelemetryRequest, bytesMax: Int32, at now: Instant) -> ErrorCode {
+    /// Why a push is rejected. The checks are in Kafka's order.
+    fileprivate func rejection(of request: PushTelemetryRequest, maxBytes: Int32, at now: Instant) -> ErrorCode {
         if isTerminating { return .invalidRequest }
         guard mayPushEarly || isDue(at: now) || request.terminating else { return .throttlingQuotaExceeded }
         guard request.subscriptionId == subscription.id else { return .unknownSubscriptionId }
         guard CompressionType(rawValue: Int(request.compressionType)) != nil else { return .unsupportedCompressionType }
-        return request.metrics.count > Int(bytesMax) ? .telemetryTooLarge : .none
+        return request.metrics.count > Int(maxBytes) ? .telemetryTooLarge : .none
     }
 }

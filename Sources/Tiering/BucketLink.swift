@@ -1,7 +1,7 @@
-// The way of one loop to the bucket: puts the id of the cluster before each name, counts, and pauses a kind of request while the store
-// refuses it. So a bucket that takes no writes is still read.
+// Sends tiered storage requests to the object store. It prefixes names with the cluster ID, collects metrics, and backs
+// off separately for each operation type, so a bucket that rejects writes can still be read.
 //
-// Owner: the loop.
+// Owner: loop 0.
 
 import Basics
 import Bytes
@@ -13,14 +13,14 @@ import Metadata
 import Monitoring
 import Operations
 
-final class BucketLink {
+final class BucketClient {
     typealias Operation = BucketRequest.Operation
 
-    private static let concurrencyMax = 16
-    /// Readers wait for these pauses.
-    private static let readPauseMax = Duration.seconds(2)
+    private static let maxConcurrency = 16
+    /// Kept short, because consumers wait during this backoff.
+    private static let maxReadPause = Duration.seconds(2)
 
-    private struct Trouble {
+    private struct FailureState {
         var error: BucketError
         var since: Instant
         var last: Instant
@@ -32,16 +32,18 @@ final class BucketLink {
     let context: LoopContext
     let store: any Bucket
     let prefix: String
-    private var troubles: [Operation: Trouble] = [:]
+    private var failures: [Operation: FailureState] = [:]
     let delays: ClosedRange<Duration>
-    /// By topic; what belongs to none has an empty name.
+    /// By topic. Cluster-wide requests use the empty name.
     var traffic: [String: BucketSample.Traffic] = [:]
     /// How many requests of one kind may be in flight. It is halved when the store is busy.
-    private(set) var concurrency = BucketLink.concurrencyMax
+    private(set) var concurrency = BucketClient.maxConcurrency
     var isClosed = false
 
-    init(_ context: LoopContext, _ store: any Bucket) {
-        (self.context, self.store, prefix) = (context, store, context.node.identity.clusterId + "/")
+    init(_ context: LoopContext, store: any Bucket) {
+        self.context = context
+        self.store = store
+        prefix = context.node.identity.clusterId + "/"
         let limits = ["ms", "max.ms"].map {
             Duration.milliseconds(
                 Int64(min(context.node.configuration.int("remote.log.manager.task.retry.backoff." + $0), 300_000)))
@@ -51,106 +53,119 @@ final class BucketLink {
 
     private var now: Instant { context.loop.now }
 
-    func isFailing(_ operation: Operation) -> Bool { troubles[operation] != nil }
+    func isFailing(_ operation: Operation) -> Bool { failures[operation] != nil }
 
-    func isReady(_ operation: Operation) -> Bool { troubles[operation].map { $0.retryAt <= now } ?? true }
+    func isReady(_ operation: Operation) -> Bool { failures[operation].map { $0.retryAt <= now } ?? true }
 
-    /// `then` gets what `read` makes of the response. That runs outside of the loop. The errors `expected` count as no failures.
+    /// `read` decodes the response off the event loop. Errors in `expected` are passed on, but cause no backoff.
     func send<Value: Sendable>(
         _ request: BucketRequest, for topic: String = "", expecting expected: Set<BucketError.Kind> = [],
-        read: @escaping @Sendable (BucketResponse) -> Value, then: @escaping (Result<Value, BucketError>) -> Void
+        read: @escaping @Sendable (BucketResponse) -> Value, completion: @escaping (Result<Value, BucketError>) -> Void
     ) {
         let finish = { [self] (result: Result<Value, BucketError>) in
             guard !isClosed else { return }
             if case .failure(let error) = result, !expected.contains(error.kind) {
                 traffic[topic, default: BucketSample.Traffic()].errors[request.operation, default: 0] += 1
-                record(error, of: request.operation, topic)
-                if case .upload = request, error.kind != .localFailure { troubles[.write]?.isOfUpload = true }
+                record(error, of: request.operation, topic: topic)
+                if case .upload = request, error.kind != .localFailure { failures[.write]?.isOfUpload = true }
             } else {
-                recordSuccess(of: request, topic)
+                recordSuccess(of: request, topic: topic)
             }
-            then(result)
+            completion(result)
         }
         traffic[topic, default: BucketSample.Traffic()].requests[request.operation, default: 0] += 1
         let back = Confined(finish, to: context.loop)
-        store.send(request.below(prefix)) { result in
+        store.send(request.prefixed(prefix)) { result in
             let value = result.map(read)
             back.confinement.post { back.value(value) }
         }
     }
 
-    /// `then` learns whether the request was done.
-    func send(_ request: BucketRequest, for topic: String = "", then: @escaping (Bool) -> Void) {
-        send(request, for: topic, read: { _ in }, then: { then((try? $0.get()) != nil) })
+    /// Reports whether the request succeeded.
+    func send(_ request: BucketRequest, for topic: String = "", completion: @escaping (Bool) -> Void) {
+        send(request, for: topic, read: { _ in }, completion: { completion((try? $0.get()) != nil) })
     }
 
-    /// Lists what is below `folder`, page by page, up to about `countMax` names. `read` gets each without the folder. Nil after a failure.
+    /// Lists a prefix page by page, up to about `maxCount` names. `read` gets each name without the prefix. Reports nil
+    /// on failure.
     func list<Value: Sendable>(
-        _ folder: String, for topic: String = "", countMax: Int = .max, after: String = "", known: [Value] = [],
-        read: @escaping @Sendable (_ name: Substring, _ size: Int) -> Value?, then: @escaping ([Value]?) -> Void
+        _ directory: String, for topic: String = "", maxCount: Int = .max, after: String = "", existing: [Value] = [],
+        read: @escaping @Sendable (_ name: Substring, _ size: Int) -> Value?, completion: @escaping ([Value]?) -> Void
     ) {
-        let skipped = (prefix + folder).count
-        send(.list(prefix: folder, after: after), for: topic) { page in
+        let skipped = (prefix + directory).count
+        send(.list(prefix: directory, after: after), for: topic) { page in
             (
                 values: page.listed.compactMap { read($0.name.dropFirst(skipped), $0.size) },
                 last: page.hasMore ? page.listed.last?.name : nil
             )
-        } then: { [self] result in
-            guard let page = try? result.get() else { return then(nil) }
-            guard let last = page.last.map({ String($0.dropFirst(prefix.count)) }), known.count + page.values.count < countMax
+        } completion: { [self] result in
+            guard let page = try? result.get() else { return completion(nil) }
+            guard let last = page.last.map({ String($0.dropFirst(prefix.count)) }),
+                existing.count + page.values.count < maxCount
             else {
-                return then(known + page.values)
+                return completion(existing + page.values)
             }
-            // A list that does not go on would never end.
-            guard after.utf8.lexicographicallyPrecedes(last.utf8) else { return then(nil) }
-            list(folder, for: topic, countMax: countMax, after: last, known: known + page.values, read: read, then: then)
+            // Pagination that does not advance would loop forever.
+            guard after.utf8.lexicographicallyPrecedes(last.utf8) else { return completion(nil) }
+            list(
+                directory, for: topic, maxCount: maxCount, after: last, existing: existing + page.values, read: read,
+                completion: completion)
         }
     }
 
-    /// Sends one request after the other, until one fails. `then` learns whether all were done.
-    func send(all requests: ArraySlice<BucketRequest>, for topic: String = "", then: @escaping (Bool) -> Void) {
-        guard let first = requests.first else { return then(true) }
-        send(first, for: topic) { $0 ? self.send(all: requests.dropFirst(), for: topic, then: then) : then(false) }
+    /// Sends the requests in order until one fails, and reports whether all succeeded.
+    func send(all requests: ArraySlice<BucketRequest>, for topic: String = "", completion: @escaping (Bool) -> Void) {
+        guard let first = requests.first else { return completion(true) }
+        send(first, for: topic) {
+            $0 ? self.send(all: requests.dropFirst(), for: topic, completion: completion) : completion(false)
+        }
     }
 
     // MARK: Failures
 
-    private func recordSuccess(of request: BucketRequest, _ topic: String) {
+    private func recordSuccess(of request: BucketRequest, topic: String) {
         switch request {
         case .upload(_, let upload): traffic[topic]?.bytes[.write, default: 0] += upload.range.count
         case .download(_, let range, _): traffic[topic]?.bytes[.read, default: 0] += range.count
         default: break
         }
-        concurrency = min(concurrency + 1, BucketLink.concurrencyMax)
+        concurrency = min(concurrency + 1, BucketClient.maxConcurrency)
         // A store that is full, or a proxy with a limit, may still take small objects.
-        if case .put = request, troubles[.write]?.isOfUpload == true { return }
-        guard troubles.removeValue(forKey: request.operation) != nil else { return }
+        if case .put = request, failures[.write]?.isOfUpload == true { return }
+        guard failures.removeValue(forKey: request.operation) != nil else { return }
         context.logger.info(
-            "bucket", "the bucket works again", [("operation", request.operation.rawValue)], atMostEvery: .seconds(10))
+            "bucket", message: "the bucket works again", fields: [("operation", request.operation.rawValue)],
+            atMostEvery: .seconds(10))
     }
 
-    func record(_ error: BucketError, of operation: Operation, _ topic: String) {
-        var trouble =
-            troubles[operation]
-            ?? Trouble(
-                error: error, since: now, last: now, backoff: Backoff(from: delays.lowerBound, to: delays.upperBound), retryAt: now)
-        (trouble.error, trouble.last) = (error, now)
+    func record(_ error: BucketError, of operation: Operation, topic: String) {
+        var failure =
+            failures[operation]
+            ?? FailureState(
+                error: error, since: now, last: now, backoff: Backoff(from: delays.lowerBound, to: delays.upperBound),
+                retryAt: now)
+        failure.error = error
+        failure.last = now
         if error.kind == .busy { concurrency = max(1, concurrency / 2) }
-        // These are of one object, and others can be used.
-        if trouble.retryAt <= now, ![.notFound, .frozen, .localFailure].contains(error.kind) {
-            let delay = trouble.backoff.next()
-            trouble.retryAt = now + (operation == .read || operation == .list ? min(delay, BucketLink.readPauseMax) : delay)
+        // These errors concern a single object, so other requests need no backoff.
+        if failure.retryAt <= now, ![.notFound, .frozen, .localFailure].contains(error.kind) {
+            let delay = failure.backoff.next()
+            failure.retryAt =
+                now + (operation == .read || operation == .list ? min(delay, BucketClient.maxReadPause) : delay)
         }
-        troubles[operation] = trouble
-        let fields = [("operation", operation.rawValue), ("topic", topic), ("reason", error.detail), ("help", error.remedy)]
+        failures[operation] = failure
+        let fields = [
+            ("operation", operation.rawValue), ("topic", topic), ("reason", error.detail), ("help", error.remedy),
+        ]
         context.logger.warning(
-            "bucket", "a request to the bucket has failed, and is tried again: \(error.cause)", fields.filter { !$0.1.isEmpty },
+            "bucket", message: "a request to the bucket has failed, and is tried again: \(error.cause)",
+            fields: fields.filter { !$0.1.isEmpty },
             atMostEvery: .seconds(30))
     }
 
-    /// What has failed lately, each cause once. The age ends with the last failure, so that a single one has none.
+    /// Recent failures by cause. The age spans the first to the last failure, so it is zero for a single one.
     var problems: [(cause: String, remedy: String, age: Duration)] {
-        let recent = troubles.values.filter { now - $0.last < delays.upperBound + .seconds(90) }
+        let recent = failures.values.filter { now - $0.last < delays.upperBound + .seconds(90) }
         return BucketError.Kind.allCases.compactMap { kind in
             let age = recent.filter { $0.error.kind == kind }.map { $0.last - $0.since }.max()
             return age.map { (BucketError(kind).cause, BucketError(kind).remedy, $0) }
@@ -159,25 +174,25 @@ final class BucketLink {
 }
 
 extension BucketRequest {
-    fileprivate func below(_ folder: String) -> BucketRequest {
+    fileprivate func prefixed(_ directory: String) -> BucketRequest {
         switch self {
-        case .put(let name, let body, let condition): .put(folder + name, body, condition)
-        case .upload(let name, let upload): .upload(folder + name, upload)
-        case .get(let name): .get(folder + name)
-        case .download(let name, let range, let file): .download(folder + name, range, to: file)
-        case .list(let prefix, let after, let byFolders):
-            .list(prefix: folder + prefix, after: after.isEmpty ? "" : folder + after, byFolders: byFolders)
-        case .delete(let name): .delete(folder + name)
+        case .put(let name, let body, let condition): .put(directory + name, body, condition)
+        case .upload(let name, let upload): .upload(directory + name, upload)
+        case .get(let name): .get(directory + name)
+        case .download(let name, let range, let file): .download(directory + name, range, to: file)
+        case .list(let prefix, let after, let byDirectories):
+            .list(prefix: directory + prefix, after: after.isEmpty ? "" : directory + after, byFolders: byDirectories)
+        case .delete(let name): .delete(directory + name)
         }
     }
 }
 
-/// Lets work begin only as fast as a quota of bytes allows (KIP-956).
-struct Pace {
+/// Spaces out transfers to respect a byte rate quota (KIP-956).
+struct TransferQuota {
     private var next = Instant(nanoseconds: .min)
     private var rate = Int.max
 
-    /// When the next work may begin. Another quota than before counts from now on.
+    /// When the next transfer may start. A changed rate discards the accumulated delay.
     mutating func next(at rate: Int) -> Instant {
         if exchange(&self.rate, with: rate) != rate { next = Instant(nanoseconds: .min) }
         return next

@@ -1,4 +1,4 @@
-// What a restore needs of the metadata, as JSON, and without secrets. `Docs/data-files.md` has the fields.
+// Serializes the metadata that a restore needs as JSON, without secrets. `Docs/data-files.md` lists the fields.
 
 import Access
 import Balance
@@ -22,11 +22,12 @@ struct ClusterDescription {
         isConfirmed = service.ownership.isConfirmed
     }
 
-    /// That of each topic with objects, by the name of its object, and that of the cluster, as `cluster`.
+    /// Each tiered topic's description by object name, and the cluster's under `cluster`.
     var texts: [String: String] {
-        var (texts, others) = ([String: String](), [Json]())
+        var texts: [String: String] = [:]
+        var others: [Json] = []
         for topic in image.topics.values.sorted(by: { $0.name < $1.name }) where !TopicName.isInternal(topic.name) {
-            if let id = TieringConfiguration.id(image.configuration(.topic, topic.name), topic.id) {
+            if let id = TieringConfiguration.id(image.configuration(.topic, name: topic.name), topicId: topic.id) {
                 texts["topics/\(id)"] = describe(topic).text
             } else {
                 others.append(describe(topic))
@@ -41,39 +42,40 @@ struct ClusterDescription {
         return .object([
             ("name", .string(topic.name)), ("partitions", .int(topic.partitions.count)),
             ("replicas", .int((first?.replicas.count ?? 1) - (first?.adding.count ?? 0))),
-            ("settings", settings(.topic, topic.name)), ("inherited", inheritedSettings(of: topic)),
+            ("settings", settings(.topic, name: topic.name)), ("inherited", inheritedSettings(of: topic)),
         ])
     }
 
     /// The broker defaults that decide whether records are kept. The nodes of a restored cluster may have others.
     private func inheritedSettings(of topic: TopicImage) -> Json {
-        let own = image.configuration(.topic, topic.name)
+        let own = image.configuration(.topic, name: topic.name)
         guard TieringConfiguration.isEnabled(own) else { return .object([]) }
         let layers = TopicLayers(
-            topic: own, brokerDynamic: image.configuration(.broker, String(node.nodeId)),
-            clusterDynamic: image.configuration(.broker, ""), node: node)
+            topic: own, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+            clusterDynamic: image.configuration(.broker, name: ""), node: node)
         let keys = ["local.retention.bytes", "local.retention.ms", "retention.bytes", "retention.ms"]
         return .object(keys.filter { own[$0] == nil }.map { ($0, .optional(layers[$0])) })
     }
 
     /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a copy.
     private var identity: [(String, Json)] {
-        let settings = image.configuration(.broker, "")
+        let settings = image.configuration(.broker, name: "")
         let prefix = TieringConfiguration.removalPrefix
         let deleted = settings.keys.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
         let tiered = image.topics.values.compactMap {
-            TieringConfiguration.id(image.configuration(.topic, $0.name), $0.id)?.description
+            TieringConfiguration.id(image.configuration(.topic, name: $0.name), topicId: $0.id)?.description
         }
         let lists = [
-            ("tiered", tiered), ("deleted", deleted), ("writers", isConfirmed ? TieringConfiguration.writers(in: settings) : []),
+            ("tiered", tiered), ("deleted", deleted),
+            ("writers", isConfirmed ? TieringConfiguration.writers(in: settings) : []),
         ]
         return lists.map { name, ids in (name, .array(ids.sorted().map { .string($0) })) }
     }
 
-    private func settings(_ kind: ConfigurationResource.Kind, _ name: String) -> Json {
+    private func settings(_ kind: ConfigurationResource.Kind, name: String) -> Json {
         // Throttles name brokers, and belong to moves that a restored cluster does not have.
-        let kept = image.configuration(kind, name).filter { key, _ in
-            !TieringConfiguration.isState(key) && !key.hasSuffix(".throttled.replicas")
+        let kept = image.configuration(kind, name: name).filter { key, _ in
+            !TieringConfiguration.isInternalState(key) && !key.hasSuffix(".throttled.replicas")
                 && !(kind == .broker && KeyTable.broker.isSecret(key))
         }
         return .object(kept.sorted { $0.key < $1.key }.map { ($0.key, .string($0.value)) })
@@ -81,12 +83,13 @@ struct ClusterDescription {
 
     private func cluster(_ topics: [Json]) -> Json {
         let groups = image.configurations.keys.filter { $0.kind == .group }.map(\.name)
-            .filter { !DefinitionShard.isOne($0) && $0 != BalanceLedger.group }.sorted()
+            .filter { !DefinitionShard.isShard($0) && $0 != BalanceLedger.group }.sorted()
         let rules = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
             guard case .accessControlEntry(let rule) = record else { return nil }
             return .object([
                 ("resourceType", .int(rule.resourceType)), ("resourceName", .string(rule.resourceName)),
-                ("patternType", .int(rule.patternType)), ("principal", .string(rule.principal)), ("host", .string(rule.host)),
+                ("patternType", .int(rule.patternType)), ("principal", .string(rule.principal)),
+                ("host", .string(rule.host)),
                 ("operation", .int(rule.operation)), ("permissionType", .int(rule.permissionType)),
             ])
         }
@@ -98,8 +101,8 @@ struct ClusterDescription {
         }
         return .object(
             [
-                ("topics", .array(topics)), ("settings", settings(.broker, "")),
-                ("groups", .object(groups.map { ($0, settings(.group, $0)) })),
+                ("topics", .array(topics)), ("settings", settings(.broker, name: "")),
+                ("groups", .object(groups.map { ($0, settings(.group, name: $0)) })),
                 ("acls", .array(rules)), ("quotas", .array(quotas)),
                 ("users", .array(Set(image.scramCredentials.map(\.name)).sorted().map { .string($0) })),
                 ("hasAmqp", .bool(!image.definitionShards.isEmpty)), ("nextProducerId", .int(image.nextProducerId)),

@@ -1,10 +1,10 @@
-// Deletes the objects below the log start offset, once all in-sync replicas have that offset: else the next leader could lack records that it
-// believes to have.
+// Deletes the objects below the log start offset once all in-sync replicas know that offset. Otherwise the next leader
+// could expect records that are gone.
 //
-// Order: a mark of the log start offset, by which a restore tells deleted records from lost ones; the batches; the facts,
-// with those that uploads have left behind.
+// It first writes a start mark, by which a restore tells deleted records from lost ones. It then deletes the data
+// objects, and finally their metadata objects, including those left by failed uploads.
 //
-// Owner: the loop of the `BucketService`.
+// Owner: loop 0.
 
 import Basics
 import Bytes
@@ -16,7 +16,7 @@ import Replication
 import Synchronization
 
 final class Deletions {
-    private static let runningMax = 4
+    private static let maxRunning = 4
     private static let objectsAtOnce = 100
 
     private unowned let service: BucketService
@@ -25,24 +25,26 @@ final class Deletions {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var bucket: BucketLink { service.bucket }
+    private var bucket: BucketClient { service.bucket }
 
     func visit(_ entry: TieredReplica) {
         let (list, missing, unreadable) = entry.remote.state.withLock { ($0.list, $0.missing, $0.unreadable) }
         guard let list else { return }
         let start = entry.log.startOffset
         let deleted = list.objects(below: start)
-        (entry.sizes.objects, entry.sizes.deletedObjects) = (list.count, deleted.count)
+        entry.sizes.objects = list.count
+        entry.sizes.deletedObjects = deleted.count
         entry.sizes.deletedBytes = deleted.reduce(0) { $0 + $1.size }
         func count(_ ranges: [Range<Offset>]) -> Int {
             ranges.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
         }
         entry.sizes.missing = count(missing)
         entry.sizes.unreadable = count(unreadable)
-        guard !mayBeInferred(start, list, entry) else { return }
+        guard !mayBeInferred(start, list: list, entry: entry) else { return }
         let hasWork = !deleted.isEmpty && service.ownership.isConfirmed
-        if needsMark(start, entry) {
-            guard hasWork || entry.nextStartMark <= service.now, service.writers.isReady(for: entry) || bucket.isFailing(.write)
+        if needsMark(start, entry: entry) {
+            guard hasWork || entry.nextStartMark <= service.now,
+                service.writers.isReady(for: entry) || bucket.isFailing(.write)
             else { return }
         } else if !hasWork {
             return
@@ -50,64 +52,69 @@ final class Deletions {
         if entry.deleting.take(at: service.now) { due.append(entry) }
     }
 
-    /// A log that was restored from the objects of an older release starts at the first one that was listed. Earlier ones that show up
-    /// later stay, until retention or an operator moves the start.
-    private func mayBeInferred(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica) -> Bool {
+    /// A log that was restored from the objects of an older release starts at the first one that was listed. Earlier
+    /// ones that show up later stay, until retention or an operator moves the start.
+    private func mayBeInferred(_ start: Offset, list: ObjectList, entry: TieredReplica) -> Bool {
         guard start == entry.initialStart, start > entry.startMarks.last?.offset ?? .zero,
             let first = list.object(holding: start)?.name
         else { return false }
         return first.writer == nil && first.base == start
     }
 
-    private func needsMark(_ start: Offset, _ entry: TieredReplica) -> Bool {
+    private func needsMark(_ start: Offset, entry: TieredReplica) -> Bool {
         let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
-        // A mark of a history that was replaced is replaced, too.
+        // Also replace a mark from an abandoned log history.
         guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
         return start > mark.offset
     }
 
     func begin() {
-        while runningCount < Deletions.runningMax, bucket.isReady(.delete), due.count > 0, service.ownership.isFreshlyOwn(),
+        while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
+            service.ownership.isFreshlyOwn(),
             let entry = due.next()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
-            mark(start, entry) { [self] in
+            mark(start, entry: entry) { [self] in
                 guard service.ownership.isConfirmed else { return finish(entry) }
-                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry)
+                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry: entry)
             }
         }
     }
 
-    /// Deletions go on without the mark: they may be what a full store needs.
-    private func mark(_ start: Offset, _ entry: TieredReplica, then: @escaping () -> Void) {
-        guard needsMark(start, entry), bucket.isReady(.write), service.writers.isReady(for: entry), let epoch = entry.role.epoch,
+    /// Deletion continues if the mark cannot be written, because the store may be full.
+    private func mark(_ start: Offset, entry: TieredReplica, completion: @escaping () -> Void) {
+        guard needsMark(start, entry: entry), bucket.isReady(.write), service.writers.isReady(for: entry),
+            let epoch = entry.role.epoch,
             epoch >= entry.startMarks.last?.epoch ?? epoch
-        else { return then() }
+        else { return completion() }
         var mark = StartMark(start, epoch: epoch)
         mark.writer = service.writers.id
         entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
-        bucket.send(.put(entry.remote.folder.start(mark), .empty), for: entry.topic) { isWritten in
+        bucket.send(.put(entry.remote.directory.start(mark), .empty), for: entry.topic) { isWritten in
             if isWritten { entry.startMarks.append(mark) }
-            then()
+            completion()
         }
     }
 
-    private func delete(_ objects: [ObjectList.Object], _ entry: TieredReplica) {
-        let (folder, names) = (entry.remote.folder, objects.map(\.name))
+    private func delete(_ objects: [ObjectList.Object], entry: TieredReplica) {
+        let directory = entry.remote.directory
+        let names = objects.map(\.name)
         let marks = entry.startMarks.dropLast()
-        let requests = names.map { BucketRequest.delete(folder.log($0)) } + marks.map { .delete(folder.start($0)) }
+        let requests =
+            names.map { BucketRequest.delete(directory.log($0)) } + marks.map { .delete(directory.start($0)) }
         bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
             guard isDone else { return finish(entry) }
             entry.startMarks.removeAll(where: marks.contains)
             guard let end = names.map(\.end).max() else { return finish(entry) }
-            bucket.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
-                let requests = (facts ?? []).filter { $0.end <= end && service.writers.filter($0.writer) }.map {
-                    BucketRequest.delete(folder.facts($0))
+            bucket.list(directory.metadata, for: entry.topic, maxCount: 1, read: { name, _ in ObjectName(name) }) {
+                [self] metadata in
+                let requests = (metadata ?? []).filter { $0.end <= end && service.writers.filter($0.writer) }.map {
+                    BucketRequest.delete(directory.metadata($0))
                 }
                 bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
-                    if isDone, facts != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
+                    if isDone, metadata != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
                     finish(entry)
                 }
             }

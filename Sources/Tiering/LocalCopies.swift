@@ -1,12 +1,13 @@
-// Applies retention to replicas with objects: `local.retention.*` to the segments that the bucket has, and on leaders `retention.*` to the
+// Applies retention to tiered replicas: `local.retention.*` to uploaded segments, and, on leaders, `retention.*` to the
 // objects.
 //
-// A follower deletes only what its leader has in the bucket, and only when it has the leader's log start offset. Otherwise it could lead next
-// with a log that begins with a hole. So it asks for the last uploaded offset first, and then for the start.
+// A follower deletes only what its leader has uploaded, and only once it has the leader's log start offset. Otherwise
+// it could become leader with a gap at the start of its log. So it queries the last uploaded offset first, and the
+// start offset second.
 //
-// The leader's list can be a day old. So each replica lists the objects again right before it deletes what may be the last copy.
+// The leader's listing can be a day old, so each replica lists again right before it deletes what may be the last copy.
 //
-// Owner: the loop of the `BucketService`.
+// Owner: loop 0.
 
 import Basics
 import Environment
@@ -17,8 +18,8 @@ import Peers
 import Replicas
 import Replication
 
-final class LocalCopies {
-    private static let askInterval = Duration.seconds(1)
+final class TieredRetention {
+    private static let queryInterval = Duration.seconds(1)
     private static let checksAtOnce = 16
 
     private typealias Expired = (entry: TieredReplica, records: UploadedRecords)
@@ -26,45 +27,51 @@ final class LocalCopies {
     private unowned let service: BucketService
     private var due: [TieredReplica] = []
     private var isTrimming = false
-    /// The objects of another cluster with this id have other records.
-    private var isOwn = false
-    /// By their leaders.
+    /// Without ownership, the objects may hold another cluster's records.
+    private var ownsBucket = false
+    /// Followers that need to query their leader, by leader.
     private var followers: [NodeId: [TieredReplica]] = [:]
     private let checkInterval: Duration
 
     init(_ service: BucketService) {
-        (self.service, checkInterval) = (service, service.duration("log.retention.check.interval.ms"))
+        self.service = service
+        checkInterval = service.duration("log.retention.check.interval.ms")
     }
 
     func visit(_ entry: TieredReplica) {
         let now = service.now
-        if let leader = entry.replica.follower?.leader, !entry.role.leads, entry.uploadedEnd < entry.replica.highWatermark,
-            entry.uploadedEnd < entry.log.view.active.base || entry.trimming.next <= now, entry.asking.take(at: now)
+        if let leader = entry.replica.follower?.leader, !entry.role.isLeader,
+            entry.uploadedEnd < entry.replica.highWatermark,
+            entry.uploadedEnd < entry.log.view.active.base || entry.trimming.next <= now, entry.querying.take(at: now)
         {
             followers[leader, default: []].append(entry)
         }
-        if isOwn, entry.role.epoch != nil, entry.trimming.take(at: now) {
+        if ownsBucket, entry.role.epoch != nil, entry.trimming.take(at: now) {
             entry.trimming.next = now + checkInterval
             due.append(entry)
         }
     }
 
     func begin() {
-        isOwn = service.ownership.state == .own
-        for (leader, entries) in exchange(&followers, with: [:]).sorted(by: { $0.key < $1.key }) { ask(leader, about: entries) }
-        if isOwn, !isTrimming, !due.isEmpty { trim(exchange(&due, with: [])) }
+        ownsBucket = service.ownership.state == .own
+        for (leader, entries) in exchange(&followers, with: [:]).sorted(by: { $0.key < $1.key }) {
+            query(leader, about: entries)
+        }
+        if ownsBucket, !isTrimming, !due.isEmpty { trim(exchange(&due, with: [])) }
     }
 
-    private func ask(_ leader: NodeId, about entries: [TieredReplica]) {
+    private func query(_ leader: NodeId, about entries: [TieredReplica]) {
         let epochs = Dictionary(entries.map { ($0.replica.id, $0.role.epoch ?? .none) }) { $1 }
-        let (peers, ids) = (service.context.peers, epochs.keys.sorted())
+        let peers = service.context.peers
+        let ids = epochs.keys.sorted()
         peers.find(.lastUploaded, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] uploaded in
             peers.find(.start, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] starts in
                 for entry in entries {
-                    entry.asking.end(next: service.now + LocalCopies.askInterval)
+                    entry.querying.end(next: service.now + TieredRetention.queryInterval)
                     guard entry.isCurrent, let start = starts[entry.replica.id]?.offset else { continue }
                     guard entry.log.startOffset >= start else { continue }
-                    entry.uploadedEnd = uploaded[entry.replica.id]?.offset.map { $0 + 1 } ?? entry.log.view.segments[0].base
+                    entry.uploadedEnd =
+                        uploaded[entry.replica.id]?.offset.map { $0 + 1 } ?? entry.log.view.segments[0].base
                 }
             }
         }
@@ -74,16 +81,19 @@ final class LocalCopies {
         let entries = all.filter(\.isCurrent)
         let uploaded = entries.map {
             UploadedRecords(
-                $0.replica, below: $0.uploadedEnd, truncationCount: $0.role.truncationCount, id: $0.role.id, $0.configuration)
+                $0.replica, below: $0.uploadedEnd, truncationCount: $0.role.truncationCount, id: $0.role.id,
+                configuration: $0.configuration)
         }
-        let lists = entries.map { (replica: $0.replica, list: $0.role.leads ? $0.remote.list : nil) }
+        let lists = entries.map { (replica: $0.replica, list: $0.role.isLeader ? $0.remote.list : nil) }
         let local = service.local
         isTrimming = true
         service.context.runOnPool {
             let now = local.maintenance.time()
-            let sizes = lists.map { replica, list in list.map { LocalCopies.applyRetention(to: $0, of: replica, now: now, local) } }
+            let sizes = lists.map { replica, list in
+                list.map { TieredRetention.applyRetention(to: $0, of: replica, now: now, local: local) }
+            }
             return (sizes: sizes, ends: uploaded.map(local.expiredLocalEnd))
-        } then: { [self] result in
+        } completion: { [self] result in
             var expired: [Expired] = []
             for (index, entry) in entries.enumerated() {
                 entry.sizes.bytes = result.sizes[index] ?? entry.sizes.bytes
@@ -102,13 +112,15 @@ final class LocalCopies {
         }
     }
 
-    /// `then` gets the part of the expired records that the bucket lists now.
-    private func verify(_ expired: ArraySlice<Expired>, verified: [UploadedRecords], then: @escaping ([UploadedRecords]) -> Void) {
+    /// Reports the part of the expired records that a fresh listing shows.
+    private func verify(
+        _ expired: ArraySlice<Expired>, verified: [UploadedRecords], completion: @escaping ([UploadedRecords]) -> Void
+    ) {
         guard !expired.isEmpty, service.bucket.isReady(.list) else {
-            for (entry, _) in expired { entry.trimming.next = service.now + LocalCopies.askInterval }
-            return then(verified)
+            for (entry, _) in expired { entry.trimming.next = service.now + TieredRetention.queryInterval }
+            return completion(verified)
         }
-        let batch = expired.prefix(LocalCopies.checksAtOnce)
+        let batch = expired.prefix(TieredRetention.checksAtOnce)
         var verified = verified
         var remaining = batch.count
         for (entry, records) in batch {
@@ -118,56 +130,65 @@ final class LocalCopies {
                 verified.append(listed)
                 if end < records.end { entry.trimming.next = min(entry.trimming.next, service.now + .seconds(10)) }
                 remaining -= 1
-                if remaining == 0 { verify(expired.dropFirst(batch.count), verified: verified, then: then) }
+                if remaining == 0 { verify(expired.dropFirst(batch.count), verified: verified, completion: completion) }
             }
         }
     }
 
-    /// `then` gets the first local offset for which the bucket lacks the batches or their facts.
-    private func findListedEnd(of entry: TieredReplica, expecting expected: Offset, then: @escaping (Offset) -> Void) {
+    /// Reports the first local offset whose data or metadata object is missing.
+    private func findListedEnd(
+        of entry: TieredReplica, expecting expected: Offset, completion: @escaping (Offset) -> Void
+    ) {
         let start = entry.log.localStartOffset
-        guard start < expected else { return then(expected) }
-        let known = entry.role.leads ? entry.remote.list : nil
-        let position = ObjectName.listPosition(known?.object(holding: start)?.name.base ?? entry.verifiedBase)
+        guard start < expected else { return completion(expected) }
+        let existing = entry.role.isLeader ? entry.remote.list : nil
+        let position = ObjectName.listPosition(existing?.object(holding: start)?.name.base ?? entry.verifiedBase)
         let isTrusted = service.writers.filter
-        func list(_ folder: String, _ next: @escaping ([ObjectList.Object]) -> Void) {
-            service.bucket.list(folder, for: entry.topic, after: folder + position) { name, size in
+        func list(_ directory: String, _ next: @escaping ([ObjectList.Object]) -> Void) {
+            service.bucket.list(directory, for: entry.topic, after: directory + position) { name, size in
                 ObjectName(name).flatMap {
                     size > 0 && $0.end > start && isTrusted($0.writer) ? ObjectList.Object($0, size: size) : nil
                 }
-            } then: { objects in
-                if let objects { next(objects) } else { then(.none) }
+            } completion: { objects in
+                if let objects { next(objects) } else { completion(.none) }
             }
         }
-        list(entry.remote.folder.logs) { [self] objects in
-            list(entry.remote.folder.facts) { [self] facts in
-                let described = Set(facts.map(\.name))
+        list(entry.remote.directory.logs) { [self] objects in
+            list(entry.remote.directory.metadata) { [self] metadata in
+                let described = Set(metadata.map(\.name))
                 entry.incomplete.subtract(described)
                 let complete = ObjectList(objects.filter { described.contains($0.name) })
                 let end = complete.end(from: start)
                 entry.verifiedBase = complete.object(holding: start)?.name.base ?? .zero
-                if end < expected, entry.role.leads {
+                if end < expected, entry.role.isLeader {
                     entry.incomplete = Set(objects.map(\.name).filter { $0.base >= start }).subtracting(described)
                     entry.listExpiry = service.now
                     service.context.logger.warning(
-                        "bucket", "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
-                        entry.fields + [("offset", "\(end)")], atMostEvery: .seconds(30))
+                        "bucket",
+                        message:
+                            "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
+                        fields: entry.fields + [("offset", "\(end)")], atMostEvery: .seconds(30))
                 }
-                then(end)
+                completion(end)
             }
         }
     }
 
-    /// Raises the log start offset behind the objects that retention releases. Returns the bytes of the others. On the pool.
-    private static func applyRetention(to list: ObjectList, of replica: Partition, now: Timestamp, _ local: LocalReplicas) -> Int {
-        let (log, view) = (replica.log, replica.log.view)
+    /// Advances the log start offset past the expired objects, and returns the size of the rest. Runs on the pool.
+    private static func applyRetention(to list: ObjectList, of replica: Partition, now: Timestamp, local: LocalReplicas)
+        -> Int
+    {
+        let log = replica.log
+        let view = replica.log.view
         let objects = list.segments(from: view.startOffset)
-        let (uploadedEnd, bytes) = (objects.last?.end ?? .none, objects.reduce(0) { $0 + $1.size })
+        let uploadedEnd = objects.last?.end ?? .none
+        let bytes = objects.reduce(0) { $0 + $1.size }
         let onlyLocal = log.segmentSizes.reduce(0) { $0 + ($1.base >= uploadedEnd ? $1.size : 0) }
         var retention = Retention(
             log.configuration, now: now, highWatermark: replica.highWatermark, startOffset: view.startOffset,
             size: bytes + onlyLocal)
-        // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop retention.
+        // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop
+        // retention.
         let end = min(log.remote?.uploadedEnd(from: view.startOffset) ?? .none, list.end(from: view.localStartOffset))
         let released = objects.prefix { $0.end <= end && retention.releases($0) }
         if let last = released.last { local.advanceStart(of: replica, to: last.end) }

@@ -1,11 +1,12 @@
-// Whether the objects under the id of this cluster are its own. Two clusters with one id, as after a copy of disks, would delete each other's
-// records; and a broker with the wrong bucket would take its records for lost.
+// Checks that the bucket belongs to this cluster. Two clusters with one ID, as after a disk copy, would delete each
+// other's records, and a broker with the wrong bucket would consider its records lost.
 //
-// The object `owner` has a random word that the cluster's key `martlet.remote.owner` has, too. One broker replaces it from time to time: it
-// adds a word to the key, and then writes it if the object is unchanged. So of two clusters only one goes on. Until that is decided,
-// neither deletes objects. A restore has the word replaced at once, which locks the former cluster out.
+// The object `owner` holds a random token that is also in the cluster setting `martlet.remote.owner`. One broker, the
+// keeper, rotates it: it adds a new token to the setting, and then writes it with a conditional PUT. Only one of two
+// clusters can win, and neither deletes objects until that is decided. A restore rotates the token at once, which
+// fences the former cluster.
 //
-// Owner: the loop of the `BucketService`.
+// Owner: loop 0.
 
 import Basics
 import Bytes
@@ -20,7 +21,7 @@ import WireProtocol
 
 final class Ownership {
     enum State: Equatable {
-        /// The bucket has not told yet.
+        /// The owner object has not been read yet.
         case unknown
         case own
         /// The cluster has never written to the bucket.
@@ -30,25 +31,25 @@ final class Ownership {
         case lacking
     }
 
-    /// Among the words: one of them was written.
+    /// Marker in the token list: this cluster has written an owner object.
     private static let claimed = "claimed"
-    private static let wordsKept = 8
-    /// A deletion needs a read of the owner that is no older.
+    private static let retainedTokenCount = 8
+    /// A deletion requires an ownership check at most this old.
     private static let freshness = Duration.seconds(2)
 
     private unowned let service: BucketService
-    /// Nil before the first response; without a word if there is no object.
+    /// The owner object's token and ETag. Nil before the first read; the token is nil if the object is missing.
     private var found: (word: String?, tag: String)?
-    private var turn = TieredReplica.Turn()
-    private var nextChange: Instant?
+    private var slot = TieredReplica.TaskSlot()
+    private var nextRotation: Instant?
     private var parsed: (text: String, words: [String]) = ("", [])
-    private var strangeSince: Instant?
+    private var ownerMismatchSince: Instant?
     private var readAt = Instant(nanoseconds: .min)
-    /// When this process first saw the current word, or that there is none.
+    /// When this process first saw the current token, or its absence.
     private var unchangedSince: Instant?
     private var hasSeenChange = false
-    /// The last word that this process has tried to write.
-    private var ownWord: String?
+    /// The last token that this process tried to write.
+    private var ownToken: String?
     /// This broker acts for a keeper that does not reach the bucket.
     private var isDeputy = false
     /// The store was found to lack conditional writes.
@@ -57,52 +58,58 @@ final class Ownership {
     init(_ service: BucketService) { self.service = service }
 
     private var image: ClusterImage { service.context.view.image }
-    /// Each list of objects asks for them.
-    private var words: [String] {
-        let text = image.configuration(.broker, "")[TieringConfiguration.ownerKey] ?? ""
+    /// Cached, because every listing needs them.
+    private var ownerTokens: [String] {
+        let text = image.configuration(.broker, name: "")[TieringConfiguration.ownerKey] ?? ""
         if text != parsed.text { parsed = (text, splitList(text)) }
         return parsed.words
     }
-    private var changeInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
+    private var rotationInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
 
     /// The position of this broker among the live ones that have a bucket.
     private var rank: Int? {
-        image.brokers.values.filter { !$0.isFenced && $0.hasBucket }.map(\.id).sorted().firstIndex(of: service.context.node.nodeId)
+        image.brokers.values.filter { !$0.isFenced && $0.hasBucket }.map(\.id).sorted().firstIndex(
+            of: service.context.node.nodeId)
     }
 
-    /// Whether this broker replaces the word and writes the catalog for the whole cluster.
+    /// Whether this broker rotates the token and writes the catalog.
     var isKeeper: Bool { rank.map { $0 == 0 || isDeputy } ?? false }
 
-    var isReadOnly: Bool { words.contains(TieringConfiguration.readOnlyOwner) }
-    private var isTakingOver: Bool { found?.word.map { words.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false }
+    var isReadOnly: Bool { ownerTokens.contains(TieringConfiguration.readOnlyOwner) }
+    private var isTakingOver: Bool {
+        found?.word.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
+    }
 
-    /// Whether this process cannot be a copy that runs beside its original: the word has changed in its favor, or nobody can change it,
-    /// as in a full store.
-    var isConfirmed: Bool { state == .own && (hasSeenChange || readAt > (unchangedSince ?? readAt) + changeInterval * 3) }
+    /// Whether this cannot be a copy that runs beside its original: the token has rotated in its favor, or nobody can
+    /// rotate it, as in a full store.
+    var isConfirmed: Bool {
+        state == .own && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
+    }
 
     /// Whether a recent read has shown this cluster as the owner. If the last read is too old, this starts another one.
     func isFreshlyOwn() -> Bool {
         guard state == .own else { return false }
-        if service.now - readAt > Ownership.freshness / 2 { turn.next = min(turn.next, service.now) }
+        if service.now - readAt > Ownership.freshness / 2 { slot.next = min(slot.next, service.now) }
         return service.now - readAt <= Ownership.freshness
     }
 
     var state: State {
         guard let found else { return .unknown }
-        guard let word = found.word else { return words.contains(Ownership.claimed) ? .lacking : .unclaimed }
-        return words.contains(word) ? .own : .foreign(word: word)
+        guard let token = found.word else { return ownerTokens.contains(Ownership.claimed) ? .lacking : .unclaimed }
+        return ownerTokens.contains(token) ? .own : .foreign(word: token)
     }
 
     var isRightBucket: Bool { state != .unknown && state != .lacking }
 
     var problem: (cause: String, remedy: String, age: Duration)? {
         // The metadata of this broker may be behind the bucket for a moment.
-        guard let age = strangeSince.map({ service.now - $0 - .seconds(5) }), age > .zero else { return nil }
+        guard let age = ownerMismatchSince.map({ service.now - $0 - .seconds(5) }), age > .zero else { return nil }
         let key = TieringConfiguration.ownerKey
         guard case .foreign = state else {
             return (
                 "it is not the one that this cluster has written to, so nothing is uploaded or deleted",
-                "correct its name and rsm.config.key.prefix; if its records are gone for good: martlet cluster unset \(key)", age
+                "correct its name and rsm.config.key.prefix; if its records are gone for good: martlet cluster unset \(key)",
+                age
             )
         }
         return (
@@ -114,22 +121,28 @@ final class Ownership {
     }
 
     func check() {
-        let (now, state) = (service.now, state)
-        strangeSince = [.own, .unknown, .unclaimed].contains(state) || isReadOnly ? nil : strangeSince ?? now
+        let now = service.now
+        let state = state
+        ownerMismatchSince =
+            [.own, .unknown, .unclaimed].contains(state) || isReadOnly ? nil : ownerMismatchSince ?? now
         if let problem {
-            service.context.logger.warning("bucket", problem.cause, [("help", problem.remedy)], atMostEvery: .seconds(60))
+            service.context.logger.warning(
+                "bucket", message: problem.cause, fields: [("help", problem.remedy)], atMostEvery: .seconds(60))
         }
         let isNeeded = !service.tieredTopics.isEmpty
-        if state != .own, isNeeded && !isReadOnly || isTakingOver { turn.next = min(turn.next, now + .milliseconds(500)) }
-        guard service.bucket.isReady(.read), turn.take(at: now) else { return }
-        service.bucket.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) { [self] result in
+        if state != .own, isNeeded && !isReadOnly || isTakingOver {
+            slot.next = min(slot.next, now + .milliseconds(500))
+        }
+        guard service.bucket.isReady(.read), slot.take(at: now) else { return }
+        service.bucket.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) {
+            [self] result in
             switch result {
-            case .success(let (word, tag)): record((word, tag), at: service.now)
+            case .success(let (token, tag)): record((token, tag), at: service.now)
             case .failure(let error):
-                guard error.kind == .notFound else { return turn.end(next: service.now + .seconds(1)) }
+                guard error.kind == .notFound else { return slot.end(next: service.now + .seconds(1)) }
                 record((nil, ""), at: service.now)
             }
-            keep(isNeeded) { [self] in turn.end(next: service.now + changeInterval / 10) }
+            rotateToken(isNeeded) { [self] in slot.end(next: service.now + rotationInterval / 10) }
         }
     }
 
@@ -139,78 +152,102 @@ final class Ownership {
         if let previous, previous.word != owner.word {
             hasSeenChange = true
             unchangedSince = time
-            isDeputy = isDeputy && owner.word == ownWord
+            isDeputy = isDeputy && owner.word == ownToken
             if previous.word == nil { service.forgetContents() }
         }
         if unchangedSince == nil || owner.word == nil && service.tieredTopics.isEmpty { unchangedSince = time }
-        let allowance = (state == .own ? changeInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
-        guard state == .own || state == .unclaimed || isTakingOver else { return unchangedSince = time }
+        let allowance = (state == .own ? rotationInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
+        guard state == .own || state == .unclaimed || isTakingOver else {
+            unchangedSince = time
+            return
+        }
         if rank ?? 0 > 0, time - (unchangedSince ?? time) > allowance { isDeputy = true }
     }
 
-    private func keep(_ isNeeded: Bool, then: @escaping () -> Void) {
+    private func rotateToken(_ isNeeded: Bool, completion: @escaping () -> Void) {
         guard isKeeper, let found, state == .own || state == .unclaimed && isNeeded || isTakingOver, !isReadOnly,
             service.bucket.isReady(.write)
         else {
-            return then()
+            return completion()
         }
-        if state == .own, !words.contains(Ownership.claimed) { return change(.append, [Ownership.claimed]) { _ in then() } }
-        let old = words.filter {
-            $0 != Ownership.claimed && $0 != found.word && (state == .own || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
-        }.dropLast(Ownership.wordsKept)
-        guard old.count < Ownership.wordsKept else { return change(.subtract, Array(old)) { _ in then() } }
+        if state == .own, !ownerTokens.contains(Ownership.claimed) {
+            return change(.append, ownerTokens: [Ownership.claimed]) { _ in completion() }
+        }
+        let old = ownerTokens.filter {
+            $0 != Ownership.claimed && $0 != found.word
+                && (state == .own || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
+        }.dropLast(Ownership.retainedTokenCount)
+        guard old.count < Ownership.retainedTokenCount else {
+            return change(.subtract, ownerTokens: Array(old)) { _ in completion() }
+        }
         // A copy that is started waits longer than its original, so that the original keeps the bucket.
-        nextChange = nextChange ?? service.now + (state == .own ? changeInterval * 2 : .zero)
-        guard nextChange ?? .distantFuture <= service.now || state != .own else { return then() }
+        nextRotation = nextRotation ?? service.now + (state == .own ? rotationInterval * 2 : .zero)
+        guard nextRotation ?? .distantFuture <= service.now || state != .own else { return completion() }
         var random = RandomSourceGenerator(service.context.node.environment.random)
-        let word = "\(Uuid.random(using: &random))"
-        change(.append, [word]) { [self] isStored in
-            guard isStored else { return then() }
-            ownWord = word
+        let token = "\(Uuid.random(using: &random))"
+        change(.append, ownerTokens: [token]) { [self] isStored in
+            guard isStored else { return completion() }
+            ownToken = token
             // Some releases of Ceph accept a tag only without its quotes.
             let bareTag = String(decoding: found.tag.utf8.filter { $0 != UInt8(ascii: "\"") }, as: UTF8.self)
             let conditions: [BucketRequest.Condition] =
                 found.word == nil ? [.absent] : [.unchanged(tag: found.tag), .unchanged(tag: bareTag)]
-            write(word, replacing: found.word, conditions[...], then: then)
+            write(token, replacing: found.word, conditions: conditions[...], completion: completion)
         }
     }
 
-    /// Tries each condition while the store rejects it for an unchanged object, and then writes without one. Two clusters can then both
-    /// succeed, but only the last one finds its word at the next read.
+    /// Tries each condition while the store wrongly rejects it, and finally writes unconditionally. Two clusters can
+    /// then both succeed, but only the last finds its token at the next read.
     private func write(
-        _ word: String, replacing old: String?, _ conditions: ArraySlice<BucketRequest.Condition>, then: @escaping () -> Void
+        _ token: String, replacing old: String?, conditions: ArraySlice<BucketRequest.Condition>,
+        completion: @escaping () -> Void
     ) {
         if conditions.isEmpty, !exchange(&hasWarnedOfConditions, with: true) {
             service.context.logger.warning(
-                "bucket", "the store rejects conditional writes, so the owner object is written without them")
+                "bucket", message: "the store rejects conditional writes, so the owner object is written without them")
         }
         let rejections: Set<BucketError.Kind> = conditions.isEmpty ? [] : [.conditionFailed, .notImplemented]
-        service.bucket.send(.put("owner", ByteSlice(Array(word.utf8)), conditions.first), expecting: rejections, read: { _ in }) {
+        service.bucket.send(
+            .put("owner", ByteSlice(Array(token.utf8)), conditions.first), expecting: rejections, read: { _ in }
+        ) {
             [self] result in
-            nextChange = service.now + changeInterval
-            guard case .failure(let error) = result, rejections.contains(error.kind) else { return then() }
-            service.bucket.send(.get("owner"), expecting: [.notFound], read: { $0.body.prefix(64).string }) { [self] current in
-                if case .failure(let error) = current, error.kind != .notFound { return then() }
-                guard (try? current.get()) == old else { return then() }
-                write(word, replacing: old, conditions.dropFirst(), then: then)
+            nextRotation = service.now + rotationInterval
+            guard case .failure(let error) = result, rejections.contains(error.kind) else { return completion() }
+            service.bucket.send(.get("owner"), expecting: [.notFound], read: { $0.body.prefix(64).string }) {
+                [self] current in
+                if case .failure(let error) = current, error.kind != .notFound { return completion() }
+                guard (try? current.get()) == old else { return completion() }
+                write(token, replacing: old, conditions: conditions.dropFirst(), completion: completion)
             }
         }
     }
 
-    private func change(_ operation: ConfigurationChange.Operation, _ words: [String], then: @escaping (Bool) -> Void) {
-        service.changeCluster(TieringConfiguration.ownerKey, operation, words.joined(separator: ","), then: then)
+    private func change(
+        _ operation: ConfigurationChange.Operation, ownerTokens: [String], completion: @escaping (Bool) -> Void
+    ) {
+        service.alterClusterSetting(
+            TieringConfiguration.ownerKey, operation: operation, value: ownerTokens.joined(separator: ","),
+            completion: completion)
     }
 }
 
 extension BucketService {
-    /// Changes a key of the cluster. `then` learns whether the controller has done it.
-    func changeCluster(_ key: String, _ operation: ConfigurationChange.Operation, _ value: String?, then: @escaping (Bool) -> Void)
-    {
+    /// Changes a cluster-wide setting, and reports whether the controller applied it.
+    func alterClusterSetting(
+        _ key: String, operation: ConfigurationChange.Operation, value: String?, completion: @escaping (Bool) -> Void
+    ) {
         let request = IncrementalAlterConfigsRequest {
             let change = IncrementalAlterConfigsRequest.AlterableConfig {
-                ($0.name, $0.configOperation, $0.value) = (key, operation.rawValue, value)
+                $0.name = key
+                $0.configOperation = operation.rawValue
+                $0.value = value
             }
-            $0.resources = [.init { ($0.resourceType, $0.configs) = (ConfigurationResource.Kind.broker.rawValue, [change]) }]
+            $0.resources = [
+                .init {
+                    $0.resourceType = ConfigurationResource.Kind.broker.rawValue
+                    $0.configs = [change]
+                }
+            ]
         }
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
             guard !bucket.isClosed else { return }
@@ -218,9 +255,10 @@ extension BucketService {
             if let response, response.errorCode.isError, !response.errorCode.isRetriable {
                 let fields = [("key", key), ("reason", response.errorMessage ?? response.errorCode.message)]
                 context.logger.warning(
-                    "bucket", "the controller refuses a change of the cluster's settings", fields, atMostEvery: .seconds(60))
+                    "bucket", message: "the controller refuses a change of the cluster's settings", fields: fields,
+                    atMostEvery: .seconds(60))
             }
-            then(response?.errorCode == ErrorCode.none)
+            completion(response?.errorCode == ErrorCode.none)
         }
     }
 }

@@ -1,7 +1,7 @@
-// A replica whose records are copied to the bucket, in one role and with one history. When either changes, another one takes its place,
-// and what was in flight for this one counts no more.
+// The tiered storage state of one replica, for one role and log history. A role change or truncation replaces it, and
+// the results of its pending work are then ignored.
 //
-// Owner: the loop of the `BucketService`.
+// Owner: loop 0.
 
 import Basics
 import Configuration
@@ -11,33 +11,37 @@ import Replication
 
 final class TieredReplica {
     struct Role: Equatable {
-        var leads: Bool
+        var isLeader: Bool
         var epoch: LeaderEpoch?
         var truncationCount: Int
-        /// The id of its objects.
+        /// The topic ID in its object names.
         var id: Uuid
 
-        init(_ replica: Partition, _ id: Uuid) {
+        init(_ replica: Partition, id: Uuid) {
             let led = replica.leaderEpoch
-            (leads, epoch, truncationCount, self.id) = (
-                led != nil, led ?? replica.follower?.epoch, replica.log.view.truncationCount, id
-            )
+            isLeader = led != nil
+            epoch = led ?? replica.follower?.epoch
+            truncationCount = replica.log.view.truncationCount
+            self.id = id
         }
     }
 
-    /// Work of one kind is in a queue or in flight, or must not begin before a time.
-    struct Turn {
+    /// Prevents a recurring task from running twice at once, or before `next`.
+    struct TaskSlot {
         var isTaken = false
         var next = Instant(nanoseconds: .min)
 
-        /// Returns whether the work may begin, and takes the turn then.
+        /// Takes the slot if the task may start now.
         mutating func take(at now: Instant) -> Bool {
             guard !isTaken, next <= now else { return false }
             isTaken = true
             return true
         }
 
-        mutating func end(next: Instant) { (isTaken, self.next) = (false, next) }
+        mutating func end(next: Instant) {
+            isTaken = false
+            self.next = next
+        }
     }
 
     let replica: Partition
@@ -49,16 +53,20 @@ final class TieredReplica {
     /// The log start offset at that time.
     let initialStart: Offset
 
-    var (listing, uploading, trimming, deleting, asking) = (Turn(), Turn(), Turn(), Turn(), Turn())
-    /// When a leader lists its objects again, though no reader needs it.
+    var listing = TaskSlot()
+    var uploading = TaskSlot()
+    var trimming = TaskSlot()
+    var deleting = TaskSlot()
+    var querying = TaskSlot()
+    /// When a leader refreshes its listing.
     var listExpiry = Instant(nanoseconds: .min)
-    /// Whether it is in the line of lists that somebody waits for.
+    /// Whether the replica is queued for an urgent listing.
     var isUrgent = false
-    /// Objects that were uploaded while a list was in flight, which may lack them.
+    /// Objects uploaded during a listing, which may lack them.
     var unlisted: [ObjectList.Object] = []
     /// The end of the objects that each writer of another history has uploaded.
     var foreignEnds: [WriterId: Offset] = [:]
-    /// Objects that have lost their facts while their records are still on disk. They are uploaded again.
+    /// Objects whose metadata is missing while their records are still on disk. They are uploaded again.
     var incomplete: Set<ObjectName> = []
     /// The next check before a local deletion lists the objects from this base offset on.
     var verifiedBase = Offset.zero
@@ -68,35 +76,38 @@ final class TieredReplica {
     var holes: [(offsets: Range<Offset>, since: Instant)] = []
     /// When a listing for an empty replica was first found empty.
     var emptyListingSince: Instant?
-    /// The log start offsets that objects in the bucket name, the latest one last, and when the next one may be written.
+    /// The log start offsets recorded in the bucket, latest last.
     var startMarks: [StartMark] = []
     var nextStartMark = Instant(nanoseconds: .min)
-    /// Orders that wait for a list.
-    var orders: [Downloads.Order] = []
-    /// The last object that came damaged. The second time it counts.
+    /// Downloads that wait for a listing.
+    var requests: [Downloads.Request] = []
+    /// The last object that failed validation. A second failure marks it as damaged.
     var damaged: ObjectName?
     /// No reads of its objects begin before this time.
     var nextRead = Instant(nanoseconds: .min)
 
-    /// The bucket has all records of this replica below it.
+    /// All records below this offset are uploaded.
     var uploadedEnd = Offset.none {
         didSet { if uploadedEnd > oldValue { trimming.next = Instant(nanoseconds: .min) } }
     }
-    /// Since about when the oldest record waits for its upload, and the oldest one of the active segment.
+    /// Approximately when the oldest unuploaded record arrived. `activeSince` is the same for the active segment.
     var pendingSince: Instant?
     var activeSince: (base: Offset, since: Instant)?
     var sizes = BucketSample.Sizes()
 
-    init(_ replica: Partition, _ role: Role, _ remote: RemoteLog, _ configuration: TieringConfiguration, at now: Instant) {
+    init(_ replica: Partition, role: Role, remote: RemoteLog, configuration: TieringConfiguration, at now: Instant) {
         createdAt = now
         initialStart = replica.log.startOffset
-        (self.replica, self.role, self.remote, self.configuration) = (replica, role, remote, configuration)
+        self.replica = replica
+        self.role = role
+        self.remote = remote
+        self.configuration = configuration
     }
 
     var topic: String { replica.id.topic }
     var log: PartitionLog { replica.log }
     var hasRecords: Bool { log.startOffset < log.endOffset }
-    var isCurrent: Bool { !isReplaced && role == Role(replica, role.id) }
+    var isCurrent: Bool { !isReplaced && role == Role(replica, id: role.id) }
 
     /// For log lines.
     var fields: [(String, String)] { [("partition", "\(replica.id)")] }
@@ -104,7 +115,8 @@ final class TieredReplica {
 
 /// Work that waits for its turn, the first one first.
 struct Line<Element> {
-    private var (front, back) = ([Element](), [Element]())
+    private var front: [Element] = []
+    private var back: [Element] = []
 
     var count: Int { front.count + back.count }
 
@@ -112,7 +124,10 @@ struct Line<Element> {
     mutating func prepend(_ element: Element) { front.append(element) }
 
     mutating func next() -> Element? {
-        if front.isEmpty { (front, back) = (back.reversed(), []) }
+        if front.isEmpty {
+            front = back.reversed()
+            back = []
+        }
         return front.popLast()
     }
 }

@@ -1,9 +1,9 @@
-// Copies the records of leaders to the bucket: a sealed segment at once, and what the active one has before it is as old as
-// `martlet.remote.roll.ms`. An upload goes on where the bucket's records end.
+// Uploads leaders' records to the bucket, continuing where its objects end. A sealed segment is uploaded at once, and
+// the active segment's records before they are `martlet.remote.roll.ms` old.
 //
-// Order: the facts; the batches; a list that shows their size. Only then the object counts.
+// The metadata is uploaded first, then the data. An upload is complete once a listing shows the expected size.
 //
-// Owner: the loop of the `BucketService`.
+// Owner: loop 0.
 
 import Basics
 import Bytes
@@ -20,12 +20,12 @@ import Replication
 import Synchronization
 
 final class Uploads {
-    private static let runningMax = 4
-    /// Then the object is given up, and a later one gets its records.
-    private static let attemptsMax = 5
+    private static let maxRunning = 4
+    /// After this many attempts the upload is abandoned, and a later object covers its records.
+    private static let maxAttempts = 5
 
-    /// A lower quota makes pauses between objects, so that none is in flight for hours.
-    private static let rateMin = 1 << 20
+    /// A lower quota is enforced by pauses between objects, so that no request lasts for hours.
+    private static let minRate = 1 << 20
 
     private struct Upload {
         let entry: TieredReplica
@@ -33,7 +33,7 @@ final class Uploads {
         /// When the end of the object was chosen.
         let chosenAt: Instant
         var attempts = 0
-        /// Only the list is missing.
+        /// The PUTs have succeeded, and only the confirmation is missing.
         var isWritten = false
         /// Listings that did not show the object.
         var missCount = 0
@@ -41,18 +41,18 @@ final class Uploads {
 
     private unowned let service: BucketService
     private var due = Line<TieredReplica>()
-    /// Uploads that have failed. They keep their names, so that they leave no facts behind.
+    /// Uploads to retry. They keep their names, so that no orphaned metadata accumulates.
     private var failed = Line<Upload>()
     private var runningCount = 0
     /// The pool checks one object at a time.
     private var isChecking = false
-    private var pace = Pace()
+    private var quota = TransferQuota()
     /// Set while the store accepts uploads that its listings do not show.
     private var unconfirmed: (since: Instant, last: Instant, backoff: Backoff, retryAt: Instant)?
 
     init(_ service: BucketService) { self.service = service }
 
-    private var bucket: BucketLink { service.bucket }
+    private var bucket: BucketClient { service.bucket }
     private var rate: Int { service.context.replicas.dynamicInt("remote.log.manager.copy.max.bytes.per.second") }
 
     func visit(_ entry: TieredReplica) {
@@ -61,45 +61,54 @@ final class Uploads {
         }
     }
 
-    /// The records that should be uploaded now. Only committed records of transactions that have ended never change.
+    /// The offsets to upload now. Only records below the last stable offset are final.
     private func dueOffsets(of entry: TieredReplica) -> Range<Offset>? {
-        let (view, stable, now) = (entry.log.view, entry.replica.lastStableOffset, service.now)
+        let view = entry.log.view
+        let stable = entry.replica.lastStableOffset
+        let now = service.now
         let list = entry.remote.list
         let (unreadable, flushEnd) = entry.remote.state.withLock { ($0.unreadable, $0.flush?.end ?? .none) }
         var first = list?.end(from: view.localStartOffset) ?? view.localStartOffset
         for damaged in unreadable where damaged.contains(first) { first = list?.end(from: damaged.upperBound) ?? first }
         let sealed = view.segments.dropLast().reversed().prefix { $0.base >= first }
-        (entry.sizes.pendingSegments, entry.sizes.pendingBytes) = (sealed.count, sealed.reduce(0) { $0 + $1.sealedSize })
+        entry.sizes.pendingSegments = sealed.count
+        entry.sizes.pendingBytes = sealed.reduce(0) { $0 + $1.sealedSize }
         if let list { entry.uploadedEnd = list.end(from: view.localStartOffset) }
-        guard first < stable, entry.configuration.uploads else {
-            (entry.pendingSince, entry.activeSince, entry.sizes.lateness) = (nil, nil, .zero)
+        guard first < stable, entry.configuration.isUploadEnabled else {
+            entry.pendingSince = nil
+            entry.activeSince = nil
+            entry.sizes.lateness = .zero
             return nil
         }
-        let (roll, since) = (Duration.milliseconds(entry.configuration.rollMilliseconds), entry.pendingSince ?? now)
+        let roll = Duration.milliseconds(entry.configuration.rollMilliseconds)
+        let since = entry.pendingSince ?? now
         entry.pendingSince = since
-        if stable > view.active.base, entry.activeSince?.base != view.active.base { entry.activeSince = (view.active.base, now) }
+        if stable > view.active.base, entry.activeSince?.base != view.active.base {
+            entry.activeSince = (view.active.base, now)
+        }
         entry.sizes.lateness = max(.zero, now - since - roll)
         guard let list else { return nil }
         var age = now - since
         if let leader = entry.replica.leader, first < leader.epochStart {
-            // A former leader has got the record, soon after the last one in the bucket at the earliest.
+            // An earlier leader received the record, so assume that it is as old as the last uploaded one.
             let last = list.object(holding: first + -1)?.name.time.milliseconds ?? 0
             age = max(age, .milliseconds(max(0, service.context.node.wallClock.milliseconds - last)))
         }
-        let end = first < flushEnd || age >= roll - min(roll / 10, .seconds(300)) ? stable : sealedEnd(view, stable)
+        let end =
+            first < flushEnd || age >= roll - min(roll / 10, .seconds(300)) ? stable : sealedEnd(view, limit: stable)
         return first < end ? first..<end : nil
     }
 
     /// The end of the last segment that lies wholly below `limit`.
-    private func sealedEnd(_ view: PartitionLog.Published, _ limit: Offset) -> Offset {
+    private func sealedEnd(_ view: PartitionLog.Published, limit: Offset) -> Offset {
         view.segments.last { $0.base <= limit }?.base ?? .zero
     }
 
     func begin() {
-        // One upload at a time keeps a quota in each second.
-        while runningCount < (rate < .max ? 1 : min(Uploads.runningMax, bucket.concurrency)), bucket.isReady(.write),
+        // With a quota, a single upload at a time keeps the rate even.
+        while runningCount < (rate < .max ? 1 : min(Uploads.maxRunning, bucket.concurrency)), bucket.isReady(.write),
             bucket.isReady(.list),
-            pace.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
+            quota.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
             service.ownership.state == .own
         {
             if let upload = failed.next() {
@@ -117,16 +126,23 @@ final class Uploads {
     }
 
     private func check(_ offsets: Range<Offset>, of entry: TieredReplica) {
-        let (log, node, chosenAt) = (entry.log, service.context.node, service.now)
-        let (pieceBytes, random) = (node.configuration.int("martlet.remote.piece.bytes"), node.environment.random.next())
+        let log = entry.log
+        let node = service.context.node
+        let chosenAt = service.now
+        let chunkBytes = node.configuration.int("martlet.remote.piece.bytes")
+        let random = node.environment.random.next()
         let writer = service.writers.id
-        (isChecking, runningCount) = (true, runningCount + 1)
+        isChecking = true
+        runningCount += 1
         service.context.runOnPool {
-            Result { () throws(StorageError) in try log.nextObject(of: offsets, pieceBytes: pieceBytes, random: random) }
-        } then: { [self] result in
+            Result { () throws(StorageError) in try log.nextObject(of: offsets, chunkBytes: chunkBytes, random: random)
+            }
+        } completion: { [self] result in
             isChecking = false
             if case .failure(let error) = result, error != .closed {
-                node.logger.error("bucket", "cannot read records for their upload", entry.fields + [("reason", "\(error)")])
+                node.logger.error(
+                    "bucket", message: "cannot read records for their upload",
+                    fields: entry.fields + [("reason", "\(error)")])
             }
             // Followers of an older release would delete their copies of skipped records.
             if case .failure(.corrupt) = result, writer != nil { return skipDamage(in: offsets, of: entry) }
@@ -149,16 +165,21 @@ final class Uploads {
     }
 
     private func send(_ upload: Upload) {
-        let (entry, object) = (upload.entry, upload.object)
+        let entry = upload.entry
+        let object = upload.object
         guard entry.isCurrent, object.name.end > entry.log.startOffset else { return finish(entry, after: .zero) }
         guard !upload.isWritten else { return confirm(upload) }
-        let (log, folder, count) = (entry.log, entry.remote.folder, entry.role.truncationCount)
-        let batches = BucketRequest.Upload(object.file, object.range, bytesPerSecond: max(rate, Uploads.rateMin)) {
+        let log = entry.log
+        let directory = entry.remote.directory
+        let count = entry.role.truncationCount
+        let batches = BucketRequest.Upload(object.file, range: object.range, bytesPerSecond: max(rate, Uploads.minRate))
+        {
             log.view.truncationCount == count
         }
-        pace.record(object.range.count, at: service.now)
+        quota.record(object.range.count, at: service.now)
         var requests: [BucketRequest] = [
-            .put(folder.facts(object.name), object.facts.encoded), .upload(folder.log(object.name), batches),
+            .put(directory.metadata(object.name), object.metadata.encoded),
+            .upload(directory.log(object.name), batches),
         ]
         // A topic that is deleted soon after its creation has no description yet.
         if entry.remote.state.withLock({ $0.flush?.end ?? .none > object.name.base }),
@@ -173,8 +194,10 @@ final class Uploads {
     }
 
     private func confirm(_ upload: Upload) {
-        let (entry, object) = (upload.entry, upload.object)
-        bucket.list(entry.remote.folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
+        let entry = upload.entry
+        let object = upload.object
+        bucket.list(entry.remote.directory.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) {
+            [self] sizes in
             guard sizes != [object.range.count] else { return accept(upload) }
             var upload = upload
             if sizes != nil {
@@ -189,13 +212,15 @@ final class Uploads {
 
     private func pauseAfterMiss(of entry: TieredReplica) {
         let now = service.now
-        var state = unconfirmed ?? (now, now, Backoff(from: bucket.delays.lowerBound, to: bucket.delays.upperBound), now)
+        var state =
+            unconfirmed ?? (now, now, Backoff(from: bucket.delays.lowerBound, to: bucket.delays.upperBound), now)
         if state.retryAt <= now { state.retryAt = now + state.backoff.next() }
         state.last = now
         unconfirmed = state
         let error = BucketError(.unconfirmed)
         service.context.logger.warning(
-            "bucket", "\(error.cause); retrying", entry.fields + [("help", error.remedy)], atMostEvery: .seconds(30))
+            "bucket", message: "\(error.cause); retrying", fields: entry.fields + [("help", error.remedy)],
+            atMostEvery: .seconds(30))
     }
 
     var problem: (cause: String, remedy: String, age: Duration)? {
@@ -206,8 +231,8 @@ final class Uploads {
     private func retry(_ upload: Upload) {
         var upload = upload
         if !upload.isWritten { upload.attempts += 1 }
-        guard upload.attempts < Uploads.attemptsMax else {
-            // The object may be there in spite of all.
+        guard upload.attempts < Uploads.maxAttempts else {
+            // The upload may have succeeded despite the errors.
             upload.entry.listExpiry = service.now
             return finish(upload.entry, after: .seconds(1))
         }
@@ -217,7 +242,8 @@ final class Uploads {
     }
 
     private func accept(_ upload: Upload) {
-        let (entry, name) = (upload.entry, upload.object.name)
+        let entry = upload.entry
+        let name = upload.object.name
         let object = ObjectList.Object(name, size: upload.object.range.count)
         unconfirmed = nil
         entry.incomplete.remove(name)

@@ -1,8 +1,9 @@
 // Tells the objects of this cluster from those of a cluster that was started from a copy or snapshot of its disks.
 //
-// Before a leader uploads, its broker commits a random writer ID to the metadata log, and then puts that ID in the object names. A
-// cluster reads and deletes only objects whose writers its metadata has. The ID must be newer than the leader epoch. A snapshot that
-// knows the ID then also knows the epoch, and its own epochs are higher, so comparing epochs finds where the histories diverge.
+// Before a leader uploads, its broker commits a random writer ID to the metadata log, and then puts that ID in the
+// object names. A cluster reads and deletes only objects whose writers its metadata has. The ID must be newer than the
+// leader epoch. A snapshot that knows the ID then also knows the epoch, and its own epochs are higher, so comparing
+// epochs finds where the histories diverge.
 //
 // The broker also stores the list of all IDs in the bucket, from where a restore adopts it.
 //
@@ -20,7 +21,7 @@ import Operations
 import Replicas
 
 final class Writers {
-    private static let folder = "writers/"
+    private static let directory = "writers/"
 
     private struct Registration {
         let id: WriterId
@@ -31,11 +32,11 @@ final class Writers {
     private unowned let service: BucketService
     private var pending: Registration?
     private var current: Registration?
-    private var turn = TieredReplica.Turn()
+    private var slot = TieredReplica.TaskSlot()
 
     init(_ service: BucketService) { self.service = service }
 
-    private var settings: [String: String] { service.context.view.image.configuration(.broker, "") }
+    private var settings: [String: String] { service.context.view.image.configuration(.broker, name: "") }
 
     /// Nil while an older node keeps the cluster from using writer IDs.
     var id: WriterId? { isEnabled ? current?.id : nil }
@@ -44,8 +45,8 @@ final class Writers {
 
     func isTrusted(_ writer: WriterId) -> Bool { settings[TieringConfiguration.writerPrefix + "\(writer)"] != nil }
 
-    /// Returns whether the objects of a writer belong to this cluster's history; those of older releases have none. Any thread may call
-    /// the result.
+    /// Returns whether the objects of a writer belong to this cluster's history; those of older releases have none. Any
+    /// thread may call the result.
     var filter: @Sendable (WriterId?) -> Bool {
         { [settings] writer in writer.map { settings[TieringConfiguration.writerPrefix + "\($0)"] != nil } ?? true }
     }
@@ -57,7 +58,8 @@ final class Writers {
         if let current, entry.createdAt <= current.chosenAt { return true }
         guard isEnabled else { return true }
         pending =
-            pending ?? Registration(id: WriterId(random: service.context.node.environment.random.next()), chosenAt: service.now)
+            pending
+            ?? Registration(id: WriterId(random: service.context.node.environment.random.next()), chosenAt: service.now)
         return false
     }
 
@@ -66,18 +68,19 @@ final class Writers {
 
     func check() {
         guard let registration = pending, service.ownership.state == .own, service.bucket.isReady(.write),
-            turn.take(at: service.now)
+            slot.take(at: service.now)
         else { return }
         guard isTrusted(registration.id) else {
             let key = TieringConfiguration.writerPrefix + "\(registration.id)"
-            return service.changeCluster(key, .set, TieringConfiguration.trustedWriter) { [self] isStored in
-                turn.end(next: service.now + (isStored ? .zero : .seconds(1)))
+            return service.alterClusterSetting(key, operation: .set, value: TieringConfiguration.trustedWriter) {
+                [self] isStored in
+                slot.end(next: service.now + (isStored ? .zero : .seconds(1)))
             }
         }
         let all = TieringConfiguration.writers(in: settings)
         let list = ByteSlice(Array(all.joined(separator: ",").utf8))
-        service.bucket.send(.put(Writers.folder + "\(all.count)-\(registration.id)", list)) { [self] isWritten in
-            turn.end(next: service.now)
+        service.bucket.send(.put(Writers.directory + "\(all.count)-\(registration.id)", list)) { [self] isWritten in
+            slot.end(next: service.now)
             guard isWritten else { return }
             current = registration
             pending = nil
@@ -88,12 +91,12 @@ final class Writers {
 
     /// The metadata log orders all registrations, so each list of this history contains the shorter ones.
     private func deleteLists(shorterThan count: Int) {
-        service.bucket.list(Writers.folder, read: { name, _ in String(name) }) { [self] names in
+        service.bucket.list(Writers.directory, read: { name, _ in String(name) }) { [self] names in
             let outdated = (names ?? []).filter { name in
                 let parts = name.split(separator: "-")
                 return parts.count == 2 && Int(parts[0]) ?? count < count && WriterId(parts[1]).map(isTrusted) ?? false
             }
-            service.bucket.send(all: outdated.map { BucketRequest.delete(Writers.folder + $0) }[...]) { _ in }
+            service.bucket.send(all: outdated.map { BucketRequest.delete(Writers.directory + $0) }[...]) { _ in }
         }
     }
 }

@@ -1,19 +1,23 @@
-// ListTransactions and DescribeTransactions. Operators use them when something is stuck, so the responses do not wait for
-// commits.
+// ListTransactions and DescribeTransactions. Operators use them when something is stuck, so the responses do not wait
+// for commits.
 
 import Basics
 package import Coordination
 package import WireProtocol
 
 extension TransactionCoordinator {
-    /// The number of transactional ids in each state.
+    /// The number of transactional IDs in each state.
     package var states: [String: Int] { counts.reduce(into: [:]) { $0[$1.key.name] = $1.value } }
 
     package func list(_ token: ReplyToken<[ListedTransaction]>) -> TransactionResult {
-        .answering(token, transactions.map { ListedTransaction(transactionalId: $0.key, transaction: $0.value) }, isImmediate: true)
+        .responding(
+            token, reply: transactions.map { ListedTransaction(transactionalId: $0.key, transaction: $0.value) },
+            isImmediate: true)
     }
 
-    package func describe(_ id: String, _ token: ReplyToken<DescribeTransactionsResponse.TransactionState>) -> TransactionResult {
+    package func describe(_ id: String, token: ReplyToken<DescribeTransactionsResponse.TransactionState>)
+        -> TransactionResult
+    {
         let state = DescribeTransactionsResponse.TransactionState {
             $0.transactionalId = id
             guard let known = transactions[id] else {
@@ -26,9 +30,12 @@ extension TransactionCoordinator {
             $0.transactionTimeoutMs = known.timeoutMs
             $0.transactionStartTimeMs = known.startMs
             $0.topics = known.partitions.byTopic.map { topic, partitions in
-                DescribeTransactionsResponse.TopicData { ($0.topic, $0.partitions) = (topic, partitions) }
+                DescribeTransactionsResponse.TopicData {
+                    $0.topic = topic
+                    $0.partitions = partitions
+                }
             }
         }
-        return .answering(token, state, isImmediate: true)
+        return .responding(token, reply: state, isImmediate: true)
     }
 }

@@ -1,9 +1,9 @@
-// The transaction coordinator of one partition of `__transaction_state`: the transactional ids that belong to it. The files beside this one
-// decide the requests.
+// The transaction coordinator for one partition of `__transaction_state`, which holds the transactional IDs that hash
+// to it. The extensions handle the requests.
 //
-// Life of a transaction: partitions are added; the producer commits or aborts; when the record of that is committed, the
-// partitions get their markers; when all have them, the last record is written. Each step has a record, so that a new coordinator
-// can continue. A decision to commit or abort is never changed.
+// A transaction goes through these steps: partitions are added; the producer commits or aborts; once that prepare
+// record is committed, markers are written to the partitions; finally, the completion record is written. Each step is
+// logged, so a new coordinator can resume it. A decision to commit or abort is final.
 
 package import Basics
 package import Coordination
@@ -11,10 +11,10 @@ package import WireProtocol
 
 package typealias TransactionResult = CoordinatorResult<TransactionRecord>
 
-/// The reply to a request that may need a new producer id.
+/// The reply to a request that may need a new producer ID.
 package enum TransactionReply<Value: Sendable>: Sendable {
     case decided(Value)
-    /// Ask again with one.
+    /// Resubmit the request with a newly allocated producer ID.
     case needsProducerId
 }
 
@@ -23,7 +23,7 @@ package struct ListedTransaction: Sendable {
     package var transaction: Transaction
 }
 
-/// What the node has to do for a coordinator.
+/// A side effect that the node performs for the coordinator.
 package enum TransactionEffect: Sendable {
     /// Write the markers, then call `markersWritten`.
     case writeMarkers(TransactionMarkers)
@@ -31,18 +31,18 @@ package enum TransactionEffect: Sendable {
     case abort(transactionalId: String, start: Int64)
 }
 
-/// What the markers of a transaction contain, and the partitions that need one.
+/// The contents of a transaction's markers, and the partitions that need one.
 package struct TransactionMarkers: Hashable, Sendable {
     package var transactionalId: String
     package var producerId: Int64
     package var epoch: Int16
     package var isCommitted: Bool
-    /// The protocol of the transaction, which decides on the epoch of the markers.
+    /// The transaction's protocol version, which determines the markers' epoch.
     package var version: Int16
     package var partitions: [TopicPartition]
 }
 
-/// A producer as its requests name it.
+/// A producer ID and epoch.
 package struct ProducerIdentity: Hashable, Sendable {
     package var id: Int64
     package var epoch: Int16
@@ -54,24 +54,24 @@ package struct ProducerIdentity: Hashable, Sendable {
 }
 
 package struct TransactionCoordinator: CoordinatorCore {
-    /// The most transactional ids of one partition.
-    static let idsMax = 1_000_000
-    /// How long a request waits for the markers of the last transaction. After an error, most clients would wait longer before
-    /// they try again.
+    /// The maximum number of transactional IDs of one partition.
+    static let maxIds = 1_000_000
+    /// How long a request waits for the previous transaction's markers. Waiting is faster than returning an error,
+    /// after which most clients back off for longer.
     static let markerWait: Duration = .milliseconds(100)
     /// Time between two attempts to abort an overdue transaction.
     static let abortInterval: Duration = .seconds(1)
 
     package private(set) var transactions: [String: Transaction] = [:]
-    /// The number of transactional ids in each state. Their sum is `transactions.count`.
+    /// The number of transactional IDs in each state. Their sum is `transactions.count`.
     private(set) var counts: [TransactionState: Int] = [:]
     package var settings: TransactionSettings
     private var deadlines = DeadlineQueue<String>()
     /// Requests for the next transaction while the markers of the last one are written. The oldest is first.
     private var waiting: [WaitingRequest] = []
-    /// Transactional ids whose transaction was committed or aborted in the present step.
+    /// Transactional IDs whose transaction was committed or aborted in the current step.
     private var decided: [String] = []
-    /// Transactional ids whose decision is not committed in the log, with the batch of its record; the oldest is first.
+    /// Transactional IDs whose decision is not committed in the log, with the batch of its record; the oldest is first.
     private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
     private var effects: [TransactionEffect] = []
     private var nextExpiryCheck: Instant?
@@ -80,36 +80,37 @@ package struct TransactionCoordinator: CoordinatorCore {
 
     // MARK: Records
 
-    package mutating func replay(_ record: TransactionRecord, _ moment: Moment) {
+    package mutating func replay(_ record: TransactionRecord, moment: Moment) {
         replace(record.transactionalId, with: record.value.map { Transaction($0) })
     }
 
     private mutating func replace(_ id: String, with transaction: Transaction?) {
-        let former = transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
+        let former =
+            transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
         if let former { counts[former.state, default: 0] -= 1 }
         if let transaction { counts[transaction.state, default: 0] += 1 }
         assert(counts.values.reduce(0, +) == transactions.count, "each transactional id is counted in one state")
     }
 
-    /// Changes a transactional id, and adds the record of that.
-    mutating func emit(_ id: String, _ transaction: Transaction, _ result: inout TransactionResult, _ moment: Moment) {
-        if let former = transactions[id] { transaction.assertFollows(former) }
+    /// Changes a transactional ID, and adds the record of that.
+    mutating func emit(_ id: String, transaction: Transaction, result: inout TransactionResult, moment: Moment) {
+        if let former = transactions[id] { transaction.assertValidTransition(former) }
         replace(id, with: transaction)
         let version = settings.logVersion
-        result.records.append(TransactionRecord(id, transaction.recordValue(version: version), version: version))
-        setDeadline(id, transaction, moment)
+        result.records.append(TransactionRecord(id, value: transaction.recordValue(version: version), version: version))
+        setDeadline(id, transaction: transaction, moment: moment)
         if transaction.state.isEnding { decided.append(id) }
-        if transaction.state.hasNoTransaction { resumeWaiting(id, &result, moment) }
+        if transaction.state.hasNoTransaction { resumeWaiting(id, result: &result, moment: moment) }
         result.endPart()
     }
 
-    /// Sets the deadline of a transaction.
-    private mutating func setDeadline(_ id: String, _ transaction: Transaction, _ moment: Moment) {
-        guard transaction.state == .ongoing, !transaction.hasNoTimeout else { return deadlines.set(id, nil) }
+    private mutating func setDeadline(_ id: String, transaction: Transaction, moment: Moment) {
+        guard transaction.state == .ongoing, !transaction.hasNoTimeout else { return deadlines.set(id, instant: nil) }
         let timeout = Int64(max(0, transaction.timeoutMs))
         // Timestamps in the log may come from any clock.
-        let (age, isWrong) = moment.wallClock.milliseconds.subtractingReportingOverflow(transaction.startMs)
-        deadlines.set(id, moment.now + .milliseconds(isWrong ? 0 : min(max(0, timeout - max(0, age)), timeout)))
+        let (age, didOverflow) = moment.wallClock.milliseconds.subtractingReportingOverflow(transaction.startMs)
+        deadlines.set(
+            id, instant: moment.now + .milliseconds(didOverflow ? 0 : min(max(0, timeout - max(0, age)), timeout)))
     }
 
     package mutating func recorded(in number: UInt64) {
@@ -121,11 +122,11 @@ package struct TransactionCoordinator: CoordinatorCore {
     package mutating func committed(upTo number: UInt64) {
         let count = uncommitted.prefix { $0.batch <= number }.count
         guard count > 0 else { return }
-        for (_, id) in uncommitted.prefix(count) { announceEnd(id) }
+        for (_, id) in uncommitted.prefix(count) { requestMarkers(id) }
         uncommitted.removeFirst(count)
     }
 
-    private mutating func announceEnd(_ id: String) {
+    private mutating func requestMarkers(_ id: String) {
         guard let transaction = transactions[id], transaction.state.isEnding else { return }
         effects.append(
             .writeMarkers(
@@ -162,29 +163,34 @@ package struct TransactionCoordinator: CoordinatorCore {
     }
 
     /// Lets a request wait until the last transaction of `id` has ended.
-    mutating func wait(_ request: WaitingRequest.Request, of id: String, _ moment: Moment) {
+    mutating func wait(_ request: WaitingRequest.Request, of id: String, moment: Moment) {
         waiting.append(
-            WaitingRequest(transactionalId: id, deadline: moment.now + TransactionCoordinator.markerWait, request: request))
+            WaitingRequest(
+                transactionalId: id, deadline: moment.now + TransactionCoordinator.markerWait, request: request))
     }
 
-    private mutating func resumeWaiting(_ id: String, _ result: inout TransactionResult, _ moment: Moment) {
+    private mutating func resumeWaiting(_ id: String, result: inout TransactionResult, moment: Moment) {
         while let index = waiting.firstIndex(where: { $0.transactionalId == id }) {
             guard transactions[id]?.state.isEnding == false else { return }
             let next = waiting.remove(at: index)
             switch next.request {
-            case .initProducerId(let request, let token): initialize(request, freshId: nil, token, &result, moment)
+            case .initProducerId(let request, let token):
+                initialize(request, freshId: nil, token: token, result: &result, moment: moment)
             case .add(let partitions, let producer, let version, let token):
-                add(partitions, to: id, producer, clientVersion: version, token, &result, moment)
+                add(
+                    partitions, to: id, producer: producer, clientVersion: version, token: token, result: &result,
+                    moment: moment)
             }
         }
     }
 
-    private mutating func refuseOverdue(_ result: inout TransactionResult, _ moment: Moment) {
+    private mutating func rejectTimedOutRequests(_ result: inout TransactionResult, moment: Moment) {
         while let next = waiting.first, next.deadline <= moment.now {
             waiting.removeFirst()
             switch next.request {
-            case .initProducerId(_, let token): result.answer(token, .decided(.refused(.concurrentTransactions)))
-            case .add(_, _, _, let token): result.answer(token, .concurrentTransactions)
+            case .initProducerId(_, let token):
+                result.respond(token, reply: .decided(.refused(.concurrentTransactions)))
+            case .add(_, _, _, let token): result.respond(token, reply: .concurrentTransactions)
             }
         }
     }
@@ -195,8 +201,8 @@ package struct TransactionCoordinator: CoordinatorCore {
 
     package mutating func loaded(_ moment: Moment) -> TransactionResult {
         for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) {
-            setDeadline(id, transaction, moment)
-            if transaction.state.isEnding { announceEnd(id) }
+            setDeadline(id, transaction: transaction, moment: moment)
+            if transaction.state.isEnding { requestMarkers(id) }
         }
         nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
         return TransactionResult()
@@ -208,30 +214,30 @@ package struct TransactionCoordinator: CoordinatorCore {
 
     package mutating func tick(_ moment: Moment) -> TransactionResult {
         var result = TransactionResult()
-        refuseOverdue(&result, moment)
+        rejectTimedOutRequests(&result, moment: moment)
         var overdue: [String] = []
         while let id = deadlines.popDue(moment.now) { overdue.append(id) }
         for id in overdue {
             guard let transaction = transactions[id], transaction.state == .ongoing else { continue }
             effects.append(.abort(transactionalId: id, start: transaction.startMs))
-            deadlines.set(id, moment.now + TransactionCoordinator.abortInterval)
+            deadlines.set(id, instant: moment.now + TransactionCoordinator.abortInterval)
         }
         if let due = nextExpiryCheck, due <= moment.now {
             nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
-            expire(&result, moment)
+            expire(&result, moment: moment)
         }
         return result
     }
 
-    /// Deletes transactional ids that had no transaction for a long time. Their producers must call InitProducerId before the
-    /// next one.
-    private mutating func expire(_ result: inout TransactionResult, _ moment: Moment) {
+    /// Deletes transactional IDs that had no transaction for a long time. Their producers must call InitProducerId
+    /// before the next one.
+    private mutating func expire(_ result: inout TransactionResult, moment: Moment) {
         let limit = settings.idExpiration.wholeMilliseconds
         for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) where transaction.state.hasNoTransaction {
-            let (age, isWrong) = moment.expiryClock.milliseconds.subtractingReportingOverflow(transaction.changedMs)
-            guard !isWrong, age >= limit else { continue }
+            let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(transaction.changedMs)
+            guard !didOverflow, age >= limit else { continue }
             replace(id, with: nil)
-            result.records.append(TransactionRecord(id, nil, version: 0))
+            result.records.append(TransactionRecord(id, value: nil, version: 0))
             result.endPart()
         }
     }

@@ -1,4 +1,5 @@
-// The records of `__transaction_state`, in Kafka's format: one for each change of a transactional id, a tombstone when it expires.
+// The records of `__transaction_state`, in Kafka's format: one for each change of a transactional ID, a tombstone when
+// it expires.
 
 package import Basics
 package import Bytes
@@ -13,7 +14,7 @@ package struct TransactionRecord: CoordinatorRecord, Equatable {
     /// The version of the value; the feature `transaction.version` decides it.
     package var version: Int16
 
-    package init(_ transactionalId: String, _ value: TransactionLogValue?, version: Int16) {
+    package init(_ transactionalId: String, value: TransactionLogValue?, version: Int16) {
         self.transactionalId = transactionalId
         self.value = value
         self.version = version
@@ -38,6 +39,8 @@ package struct TransactionRecord: CoordinatorRecord, Equatable {
 
 extension TransactionLogValue {
     package var partitions: Set<TopicPartition> {
-        Set((transactionPartitions ?? []).flatMap { topic in topic.partitionIds.map { TopicPartition(topic.topic, $0) } })
+        Set(
+            (transactionPartitions ?? []).flatMap { topic in topic.partitionIds.map { TopicPartition(topic.topic, $0) }
+            })
     }
 }

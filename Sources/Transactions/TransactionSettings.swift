@@ -1,13 +1,13 @@
-// The limits of transactions in the node's configuration, and the protocol that the cluster speaks.
+// Transaction limits from the node configuration, and the cluster's transaction protocol version.
 
 package struct TransactionSettings: Hashable, Sendable {
     /// The longest timeout that a producer may ask for.
     package var timeoutMaxMs: Int32 = 900_000
-    /// A transactional id without a transaction is deleted after this time.
+    /// A transactional ID without a transaction is deleted after this time.
     package var idExpiration: Duration = .seconds(7 * 24 * 3600)
     package var idExpirationCheckInterval: Duration = .seconds(3600)
-    /// The most bytes of one batch in the log.
-    package var recordBytesMax = 1_048_588
+    /// The maximum size in bytes of one batch in the log.
+    package var maxRecordBytes = 1_048_588
     /// The level of the feature `transaction.version`.
     package var version: Int16 = 2
 

@@ -1,4 +1,4 @@
-// The states of a transactional id. The numbers are those of the log, the names those that clients see.
+// The states of a transactional ID. The numbers are those of the log, the names those that clients see.
 
 package enum TransactionState: Int8, CaseIterable, Sendable {
     /// There was no transaction since the last InitProducerId.

@@ -10,7 +10,7 @@ package struct WebError: Error, CustomStringConvertible {
 
 package struct WebRequest: Sendable {
     /// A longer response is refused.
-    private static let responseMax = 1 << 20
+    private static let maxResponse = 1 << 20
 
     package var address: String
     /// A file in PEM with the certificates that are trusted; nil for those of the system.
@@ -31,7 +31,8 @@ package struct WebRequest: Sendable {
     /// Other schemes would read files of this machine.
     package static func isServed(_ address: String) -> Bool {
         let scheme = address.lowercased()
-        return (scheme.hasPrefix("http://") || scheme.hasPrefix("https://")) && address.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7f }
+        return (scheme.hasPrefix("http://") || scheme.hasPrefix("https://"))
+            && address.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7f }
     }
 
     /// Sends the request. `completion` runs on a thread of its own.
@@ -43,7 +44,8 @@ package struct WebRequest: Sendable {
             }
             guard status == 200 else {
                 let said = text.prefix(200).string
-                return completion(.failure(WebError(description: "\(address) responded with the status \(status): \(said)")))
+                return completion(
+                    .failure(WebError(description: "\(address) responded with the status \(status): \(said)")))
             }
             completion(.success(text))
         }
@@ -52,7 +54,7 @@ package struct WebRequest: Sendable {
                 var request = unsafe martlet_web_request(
                     url: url, form: form, header: header, trusted: trusted,
                     connect_timeout_ms: Int32(clamping: connectTimeout.wholeMilliseconds),
-                    timeout_ms: Int32(clamping: timeout.wholeMilliseconds), size_max: WebRequest.responseMax)
+                    timeout_ms: Int32(clamping: timeout.wholeMilliseconds), size_max: WebRequest.maxResponse)
                 unsafe martlet_web_send(&request, WebRequest.received, Unmanaged.passRetained(box).toOpaque())
             }
         }

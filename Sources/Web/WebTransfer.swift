@@ -1,4 +1,5 @@
-// A request by HTTP or HTTPS whose bodies may be larger than memory. The calling thread waits for it, and connections are kept.
+// A request by HTTP or HTTPS whose bodies may be larger than memory. The calling thread waits for it, and connections
+// are kept.
 
 package import Bytes
 import CCurl
@@ -17,7 +18,7 @@ package struct WebTransfer {
         case unreachable(String)
     }
 
-    private static let headersMax = 200
+    private static let maxHeaders = 200
 
     private let method: String
     private let address: String
@@ -34,9 +35,12 @@ package struct WebTransfer {
     /// Takes the body of a response with the status 206, part by part. It must not keep a part. False ends the request.
     package var sink: ((ByteSlice) -> Bool)?
     /// A longer body of any other response ends the request.
-    package var bodyMax = 1 << 20
+    package var maxBody = 1 << 20
 
-    package init(_ method: String, _ address: String) { (self.method, self.address) = (method, address) }
+    package init(_ method: String, address: String) {
+        self.method = method
+        self.address = address
+    }
 
     package mutating func setBody(_ body: ByteSlice) { source = (body.count, { body.dropFirst($0).prefix($1) }) }
 
@@ -52,17 +56,18 @@ package struct WebTransfer {
         func take(header line: String) -> Bool {
             // An interim response comes before the real one.
             if line.hasPrefix("HTTP/") {
-                response = Response(status: line.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0)
+                response = Response(
+                    status: line.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0)
             }
             guard let colon = line.firstIndex(of: ":") else { return true }
             let value = line[line.index(after: colon)...].drop { $0 == " " }.prefix { !$0.isNewline }
             response.headers[line[..<colon].lowercased()] = String(value)
-            return response.headers.count <= WebTransfer.headersMax
+            return response.headers.count <= WebTransfer.maxHeaders
         }
 
         func take(body bytes: UnsafeRawBufferPointer) -> Bool {
             if response.status == 206, transfer.sink != nil { return unsafe gather(bytes) }
-            guard response.body.count + bytes.count <= transfer.bodyMax else { return false }
+            guard response.body.count + bytes.count <= transfer.maxBody else { return false }
             unsafe response.body += bytes
             return true
         }
@@ -75,7 +80,8 @@ package struct WebTransfer {
                 unsafe block.withMutableBytes(in: blockCount..<blockCount + count) {
                     unsafe $0.copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[done..<done + count]))
                 }
-                (done, blockCount) = (done + count, blockCount + count)
+                done += count
+                blockCount += count
                 guard blockCount < block.capacity || flush() else { return false }
             }
             return true
@@ -91,7 +97,9 @@ package struct WebTransfer {
 
     package func perform() throws(Failure) -> Response {
         // A line break in a value would begin a header of its own.
-        guard WebRequest.isServed(address), headers.allSatisfy({ $0.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } }) else {
+        guard WebRequest.isServed(address),
+            headers.allSatisfy({ $0.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } })
+        else {
             throw .unreachable("the address or a key has a character that HTTP does not allow")
         }
         let running = Running(self)
@@ -101,8 +109,10 @@ package struct WebTransfer {
         let status = unsafe [method, address, lines, trustedFile ?? ""].withCStrings { texts in
             var transfer = unsafe martlet_web_transfer(
                 method: texts[0], url: texts[1], headers: texts[2], trusted: trustedFile == nil ? nil : texts[3],
-                size: Int64(source?.size ?? -1), rate: Int64(bytesPerSecond ?? 0), timeout_seconds: Int32(clamping: timeoutSeconds),
-                is_direct: isDirect ? 1 : 0, argument: Unmanaged.passUnretained(running).toOpaque(), give: WebTransfer.give,
+                size: Int64(source?.size ?? -1), rate: Int64(bytesPerSecond ?? 0),
+                timeout_seconds: Int32(clamping: timeoutSeconds),
+                is_direct: isDirect ? 1 : 0, argument: Unmanaged.passUnretained(running).toOpaque(),
+                give: WebTransfer.give,
                 take: WebTransfer.take)
             return unsafe martlet_web_perform(&transfer, &reason)
         }
@@ -121,7 +131,9 @@ package struct WebTransfer {
             let source = unsafe Unmanaged<Running>.fromOpaque(argument).takeUnretainedValue().transfer.source
         else { return 0 }
         let bytes = source.read(Int(position), min(room, source.size - Int(position))).prefix(room)
-        unsafe bytes.withUnsafeBytes { unsafe UnsafeMutableRawBufferPointer(start: target, count: room).copyMemory(from: $0) }
+        unsafe bytes.withUnsafeBytes {
+            unsafe UnsafeMutableRawBufferPointer(start: target, count: room).copyMemory(from: $0)
+        }
         return bytes.count
     }
 
@@ -131,17 +143,21 @@ package struct WebTransfer {
         guard let argument = unsafe argument else { return 0 }
         let running = unsafe Unmanaged<Running>.fromOpaque(argument).takeUnretainedValue()
         let bytes = unsafe UnsafeRawBufferPointer(start: start, count: count)
-        return unsafe (isHeader == 0 ? running.take(body: bytes) : running.take(header: String(decoding: bytes, as: UTF8.self)))
+        return
+            unsafe (isHeader == 0
+            ? running.take(body: bytes) : running.take(header: String(decoding: bytes, as: UTF8.self)))
             ? 1 : 0
     }
 }
 
 extension [String] {
     /// The pointers live during `body`.
-    fileprivate func withCStrings<Result>(_ known: [UnsafePointer<CChar>] = unsafe [], _ body: ([UnsafePointer<CChar>]) -> Result)
+    fileprivate func withCStrings<Result>(
+        _ known: [UnsafePointer<CChar>] = unsafe [], body: ([UnsafePointer<CChar>]) -> Result
+    )
         -> Result
     {
         guard unsafe known.count < count else { return unsafe body(known) }
-        return unsafe self[known.count].withCString { unsafe withCStrings(known + [$0], body) }
+        return unsafe self[known.count].withCString { unsafe withCStrings(known + [$0], body: body) }
     }
 }

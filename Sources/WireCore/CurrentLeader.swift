@@ -1,5 +1,5 @@
-// The present leader of a partition in the responses to Produce and Fetch (KIP-951): a client whose metadata are old learns of it
-// without another request. The responses to ShareFetch and ShareAcknowledge have the same fields.
+// The present leader of a partition in the responses to Produce and Fetch (KIP-951): a client whose metadata are old
+// learns of it without another request. The responses to ShareFetch and ShareAcknowledge have the same fields.
 
 package protocol CurrentLeader: WireStruct {
     var leaderId: Int32 { get set }

@@ -33,7 +33,7 @@ package struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConv
     package var isRetriable: Bool { row?.isRetriable ?? false }
     /// Whether a client should refresh its metadata before it tries again.
     package var refreshesMetadata: Bool { row?.refreshesMetadata ?? false }
-    /// A sentence for people.
+    /// A human-readable message.
     package var message: String { row?.message ?? "An error that this release does not know." }
     /// The name in the documentation of the protocol, such as `NOT_COORDINATOR`.
     package var description: String { row?.name ?? "ERROR_\(rawValue)" }

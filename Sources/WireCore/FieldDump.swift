@@ -1,7 +1,8 @@
-// A message as a tree of named values, for `dump` commands and tests. Names, nulls, and the omission of tagged fields at their
-// defaults are those of Kafka's JSON form.
+// A message as a tree of named values, for `dump` commands and tests. Names, nulls, and the omission of tagged fields
+// at their defaults are those of Kafka's JSON form.
 //
-// Every generated struct adds its fields with one call each, so that there is no second description of the messages at run time.
+// Every generated struct adds its fields with one call each, so that there is no second description of the messages at
+// run time.
 
 package import Basics
 package import Bytes
@@ -33,36 +34,36 @@ package struct FieldDump: Sendable, Equatable {
 
     package init() {}
 
-    package mutating func add(_ name: String, _ value: FieldValue) { entries.append(Entry(name: name, value: value)) }
+    package mutating func add(_ name: String, value: FieldValue) { entries.append(Entry(name: name, value: value)) }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package mutating func add(_ name: StaticString, _ value: some Dumpable, _ version: Int16) {
-        add("\(name)", value.dumped(version))
+        add("\(name)", value: value.dumped(version))
     }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package mutating func add(_ name: StaticString, _ value: some WireStruct, _ version: Int16) {
-        add("\(name)", .object(value.dump(version: version)))
+        add("\(name)", value: .object(value.dump(version: version)))
     }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package mutating func add<Value: WireStruct>(_ name: StaticString, _ value: Value?, _ version: Int16) {
-        add("\(name)", value.map { .object($0.dump(version: version)) } ?? .null)
+        add("\(name)", value: value.map { .object($0.dump(version: version)) } ?? .null)
     }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package mutating func add(_ name: StaticString, _ values: [some WireStruct], _ version: Int16) {
-        add("\(name)", .array(values.map { .object($0.dump(version: version)) }))
+        add("\(name)", value: .array(values.map { .object($0.dump(version: version)) }))
     }
 
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package mutating func add<Value: WireStruct>(_ name: StaticString, _ values: [Value]?, _ version: Int16) {
-        add("\(name)", values.map { .array($0.map { .object($0.dump(version: version)) }) } ?? .null)
+        add("\(name)", value: values.map { .array($0.map { .object($0.dump(version: version)) }) } ?? .null)
     }
 }
 

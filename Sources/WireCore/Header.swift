@@ -1,5 +1,5 @@
-// Request and response headers. Every version of the request header begins with the same eight bytes, from which the version of
-// the header follows.
+// Request and response headers. Every version of the request header begins with the same eight bytes, from which the
+// version of the header follows.
 
 package import Bytes
 
@@ -7,8 +7,8 @@ extension ApiKey {
     /// The header version of a request: 2 for flexible versions, 1 before (KIP-482).
     package func requestHeaderVersion(_ version: Int16) -> Int16 { version >= flexibleFrom ? 2 : 1 }
 
-    /// The header version of a response: 1 for flexible versions, 0 before. ApiVersions always has 0, so that every client can
-    /// read its response (KIP-511).
+    /// The header version of a response: 1 for flexible versions, 0 before. ApiVersions always has 0, so that every
+    /// client can read its response (KIP-511).
     package func responseHeaderVersion(_ version: Int16) -> Int16 {
         self != .apiVersions && version >= flexibleFrom ? 1 : 0
     }
@@ -17,8 +17,8 @@ extension ApiKey {
 extension RequestHeader {
     /// Reads the header of a request frame (without its length).
     ///
-    /// Throws `invalidValue` for an unknown API key. An unknown version of the API is no error here: the header is read as that
-    /// of the nearest known version, so that ApiVersions gets a response.
+    /// Throws `invalidValue` for an unknown API key. An unknown version of the API is no error here: the header is read
+    /// as that of the nearest known version, so that ApiVersions gets a response.
     package init(from reader: inout ByteReader) throws(DecodeError) {
         var probe = reader
         let number = try probe.readInteger(Int16.self, "RequestApiKey")
@@ -29,12 +29,15 @@ extension RequestHeader {
         try self.init(from: &reader, version: key.requestHeaderVersion(version))
     }
 
-    /// Reads the same header. Most requests of a connection have the client id of the last one, whose text is not made again.
+    /// Reads a request header, reusing `lastClientId` if it matches. This avoids a string allocation for most requests
+    /// on a connection.
     package init(from reader: inout ByteReader, lastClientId: String?) throws(DecodeError) {
         // API key, version and correlation id have 8 bytes, the length of the client id 2.
         let start = reader.position + 10
-        guard let lastClientId, reader.remaining >= 10, let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10)),
-            case let length = Int(reader.bytes.load(Int16.self, at: start - 2)), length >= 0, length <= reader.remaining - 10,
+        guard let lastClientId, reader.remaining >= 10,
+            let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10)),
+            case let length = Int(reader.bytes.load(Int16.self, at: start - 2)), length >= 0,
+            length <= reader.remaining - 10,
             reader.bytes[start..<start + length].isText(lastClientId)
         else {
             try self.init(from: &reader)

@@ -21,17 +21,17 @@ extension Message {
 
     /// The encoded message in one slice. Its record batches must not be ranges of files.
     package func encoded(version: Int16) -> ByteSlice {
-        var writer = ByteWriter(capacity: Self.firstBlock(encodedSize(version: version)))
+        var writer = ByteWriter(capacity: Self.initialCapacity(encodedSize(version: version)))
         write(to: &writer, version: version)
         return writer.finishSlice()
     }
 
-    /// The size of a writer's first block for a message of `size` bytes. Record batches need no room there.
-    static func firstBlock(_ size: Int) -> Int { carriesRecords ? min(size, 4096) : size }
+    /// The writer's initial capacity for a message of `size` bytes. Record batches are not copied, so they need none.
+    static func initialCapacity(_ size: Int) -> Int { carriesRecords ? min(size, 4096) : size }
 }
 
 extension RequestMessage {
-    /// A request frame with its four-byte length, as pieces to send.
+    /// Encodes a request frame, including its four-byte length, as chunks to send.
     package func frame(version: Int16, correlationId: Int32, clientId: String?) -> [Outgoing] {
         let header = RequestHeader {
             $0.requestApiKey = Self.apiKey.rawValue
@@ -40,14 +40,15 @@ extension RequestMessage {
             $0.clientId = clientId
         }
         return Frame.encode(
-            header, version: Self.apiKey.requestHeaderVersion(version), self, version: version,
+            header, version: Self.apiKey.requestHeaderVersion(version), body: self, version: version,
             carriesRecords: Self.carriesRecords
         ).pieces
     }
 }
 
 extension ResponseMessage {
-    /// A response frame with its four-byte length, as pieces to send. Ranges of files are sent by `sendfile`.
+    /// Encodes a response frame, including its four-byte length, as chunks to send. File regions are sent with
+    /// `sendfile`.
     package func frame(version: Int16, correlationId: Int32) -> [Outgoing] {
         frameWithErrors(version: version, correlationId: correlationId).pieces
     }
@@ -56,7 +57,7 @@ extension ResponseMessage {
     package func frameWithErrors(version: Int16, correlationId: Int32) -> (pieces: [Outgoing], errorCodes: [Int16]) {
         let header = ResponseHeader { $0.correlationId = correlationId }
         return Frame.encode(
-            header, version: Self.apiKey.responseHeaderVersion(version), self, version: version,
+            header, version: Self.apiKey.responseHeaderVersion(version), body: self, version: version,
             carriesRecords: Self.carriesRecords)
     }
 }
@@ -64,7 +65,7 @@ extension ResponseMessage {
 /// Frames: a four-byte length, a header, a message.
 package enum Frame {
     static func encode(
-        _ header: some WireStruct, version headerVersion: Int16, _ body: some WireStruct, version: Int16,
+        _ header: some WireStruct, version headerVersion: Int16, body: some WireStruct, version: Int16,
         carriesRecords: Bool
     ) -> (pieces: [Outgoing], errorCodes: [Int16]) {
         let size = header.encodedSize(version: headerVersion) + body.encodedSize(version: version)

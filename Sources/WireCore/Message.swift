@@ -1,5 +1,5 @@
-// The functions that every generated struct and message has, and the kinds of messages. The generator writes the conformances.
-// `Message+Coding` decodes and encodes whole messages, and checks their versions.
+// The functions that every generated struct and message has, and the kinds of messages. The generator writes the
+// conformances. `Message+Coding` decodes and encodes whole messages, and checks their versions.
 
 package import Bytes
 
@@ -54,7 +54,8 @@ package protocol Message: WireStruct {
     static var versions: ClosedRange<Int16> { get }
     /// The first flexible version (KIP-482); `Int16.max` for never.
     static var flexibleFrom: Int16 { get }
-    /// Whether the message can have record batches. A writer does not copy them, so its first block needs no room for them.
+    /// Whether the message can contain record batches. A writer does not copy them, so it reserves no capacity for
+    /// them.
     static var carriesRecords: Bool { get }
 }
 
@@ -69,7 +70,7 @@ package protocol RequestMessage: Message {
 
 package protocol ResponseMessage: Message {
     static var apiKey: ApiKey { get }
-    /// For how long the client shall be silent; always 0 where the response has no field for it.
+    /// How long the client is throttled. Always 0 if the response has no such field.
     var throttleTimeMs: Int32 { get set }
 }
 

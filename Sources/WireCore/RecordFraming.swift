@@ -12,8 +12,8 @@ extension MetadataRecord {
 
     /// Reads the value of a record of the metadata log.
     ///
-    /// Throws `unsupportedVersion` for a version of the record that has no schema here, `invalidValue` for an unknown type
-    /// or framing.
+    /// Throws `unsupportedVersion` for a version of the record that has no schema here, `invalidValue` for an unknown
+    /// type or framing.
     package init(decoding bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let frame = try reader.readUnsignedVarint("FrameVersion")
@@ -29,9 +29,9 @@ extension MetadataRecord {
     }
 
     /// The value of the record in the log.
-    package func encoded(version: Int16) -> ByteSlice { MetadataRecord.encode(message, version) }
+    package func encoded(version: Int16) -> ByteSlice { MetadataRecord.encode(message, version: version) }
 
-    private static func encode(_ message: some MetadataMessage, _ version: Int16) -> ByteSlice {
+    private static func encode(_ message: some MetadataMessage, version: Int16) -> ByteSlice {
         precondition(type(of: message).versions.contains(version), "a record is written in a version that it has")
         let type = UInt32(truncatingIfNeeded: type(of: message).recordType)
         let size = 1 + sizeOfUnsignedVarint(type) + sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: version))
@@ -63,7 +63,8 @@ extension RecordKeyMessage {
         return writer.finishSlice()
     }
 
-    /// Reads a key with its type in front; throws `invalidValue` for another type. `RecordKey.type(of:)` returns the type.
+    /// Reads a key with its type in front; throws `invalidValue` for another type. `RecordKey.type(of:)` returns the
+    /// type.
     package init(decodingKey bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let type = try reader.readInteger(Int16.self, "RecordType")

@@ -1,5 +1,5 @@
-// Record batches in a message. This module does not decode them. A received field is a view of the frame; a field to send has
-// slices and ranges of files, which are never copied.
+// Record batches in a message. This module does not decode them. A received field is a view of the frame; a field to
+// send has slices and ranges of files, which are never copied.
 
 package import Bytes
 
@@ -9,7 +9,7 @@ package enum RecordsField: Sendable {
     case none
     /// Batches in memory, one after the other.
     case bytes(ByteSlice)
-    /// Batches in pieces; some may be ranges of files.
+    /// Batches in several chunks, some of which may be file regions.
     case pieces([Outgoing])
 
     package var isNone: Bool {
@@ -34,7 +34,7 @@ package enum RecordsField: Sendable {
 }
 
 extension RecordsField: Equatable {
-    /// Whether both have equal bytes, or the same pieces. A range of a file equals only itself.
+    /// Whether both have equal bytes or the same chunks. A file region equals only itself.
     package static func == (left: RecordsField, right: RecordsField) -> Bool {
         switch (left, right) {
         case (.none, .none): return true

@@ -1,11 +1,11 @@
-// Fetch for one partition, or for no change in a session: what consumers and followers send when few records flow. Both types have the
-// same bytes on the wire as `FetchRequest` and `FetchResponse`, and no lists in memory.
+// Fast-path coding for a Fetch with one partition or an unchanged session, which consumers and followers typically send
+// under light load. The wire format is that of `FetchRequest` and `FetchResponse`, but no arrays are allocated.
 
 package import Basics
 package import Bytes
 
-/// What a Fetch request says beside its partitions and its rack.
-package struct FetchTerms: Hashable, Sendable {
+/// The top-level fields of a Fetch request, except the rack.
+package struct FetchRequestParameters: Hashable, Sendable {
     package var replicaEpoch: Int64 = -1
     /// Negative for a consumer.
     package var replicaId: Int32 = -1
@@ -21,12 +21,16 @@ package struct FetchTerms: Hashable, Sendable {
     package init(_ request: FetchRequest, version: Int16) {
         replicaId = version >= 15 ? request.replicaState.replicaId : request.replicaId
         replicaEpoch = version >= 15 ? request.replicaState.replicaEpoch : -1
-        (maxWaitMs, minBytes, maxBytes) = (request.maxWaitMs, request.minBytes, request.maxBytes)
-        (isolationLevel, sessionId, sessionEpoch) = (request.isolationLevel, request.sessionId, request.sessionEpoch)
+        maxWaitMs = request.maxWaitMs
+        minBytes = request.minBytes
+        maxBytes = request.maxBytes
+        isolationLevel = request.isolationLevel
+        sessionId = request.sessionId
+        sessionEpoch = request.sessionEpoch
     }
 }
 
-/// What a Fetch request says of one partition.
+/// The per-partition fields of a Fetch request.
 package struct FetchPosition: Hashable, Sendable {
     package var partition: Int32 = 0
     package var currentLeaderEpoch: Int32 = -1
@@ -39,19 +43,24 @@ package struct FetchPosition: Hashable, Sendable {
     fileprivate init() {}
 
     package init(_ given: FetchRequest.FetchPartition) {
-        (partition, currentLeaderEpoch, fetchOffset) = (given.partition, given.currentLeaderEpoch, given.fetchOffset)
-        (lastFetchedEpoch, logStartOffset) = (given.lastFetchedEpoch, given.logStartOffset)
-        (partitionMaxBytes, highWatermark) = (given.partitionMaxBytes, given.highWatermark)
+        partition = given.partition
+        currentLeaderEpoch = given.currentLeaderEpoch
+        fetchOffset = given.fetchOffset
+        lastFetchedEpoch = given.lastFetchedEpoch
+        logStartOffset = given.logStartOffset
+        partitionMaxBytes = given.partitionMaxBytes
+        highWatermark = given.highWatermark
     }
 }
 
 /// A Fetch request with at most one partition.
 package struct SingleFetchRequest {
-    package private(set) var terms = FetchTerms()
+    package private(set) var parameters = FetchRequestParameters()
     /// Nil if the request names no partition.
     package private(set) var position: FetchPosition?
     package private(set) var topicId = Uuid.zero
-    /// Where the frame has the name. Without references and with at most 128 bytes the struct costs little to pass on.
+    /// The topic name's location in the frame. Keeping the struct free of references and within 128 bytes makes it
+    /// cheap to pass.
     private var name: (start: Int32, count: Int32) = (-1, 0)
 
     package var hasTopicName: Bool { name.start >= 0 }
@@ -61,44 +70,50 @@ package struct SingleFetchRequest {
         hasTopicName ? reader.bytes[Int(name.start)..<Int(name.start) + Int(name.count)] : nil
     }
 
-    /// Reads a request of `version`. Returns nil for one with several partitions, forgotten ones, a rack, unknown fields or a mistake:
-    /// `FetchRequest` reads it, or says what is wrong.
+    /// Decodes a request of `version`. Returns nil if it is malformed or has several partitions, forgotten topics, a
+    /// rack or unknown fields; the caller then falls back to `FetchRequest`.
     package init?(_ reader: ByteReader, version: Int16) {
-        var fields = ShortFormReader(reader, isFlexible: version >= FetchRequest.flexibleFrom)
+        var fields = FastPathReader(reader, isFlexible: version >= FetchRequest.flexibleFrom)
         fields.require(FetchRequest.versions.contains(version))
-        if version < 15 { terms.replicaId = fields.integer() }
-        (terms.maxWaitMs, terms.minBytes, terms.maxBytes) = (fields.integer(), fields.integer(), fields.integer())
-        terms.isolationLevel = fields.integer()
-        if version >= 7 { (terms.sessionId, terms.sessionEpoch) = (fields.integer(), fields.integer()) }
+        if version < 15 { parameters.replicaId = fields.integer() }
+        parameters.maxWaitMs = fields.integer()
+        parameters.minBytes = fields.integer()
+        parameters.maxBytes = fields.integer()
+        parameters.isolationLevel = fields.integer()
+        if version >= 7 {
+            parameters.sessionId = fields.integer()
+            parameters.sessionEpoch = fields.integer()
+        }
         let topicCount = fields.length()
         fields.require(topicCount == 0 || topicCount == 1)
         if topicCount == 1 {
             if version < SingleFetchResponse.firstVersionWithIds {
-                let range = fields.skip(fields.textLength())
+                let range = fields.skip(fields.stringLength())
                 name = (Int32(clamping: range.lowerBound), Int32(clamping: range.count))
             } else {
                 topicId = fields.uuid()
             }
             fields.require(fields.length() == 1)
-            position = SingleFetchRequest.readPosition(&fields, version)
+            position = SingleFetchRequest.readPosition(&fields, version: version)
             fields.require(fields.tagCount() == 0)
         }
         if version >= 7 { fields.require(fields.length() == 0) }
-        if version >= 11 { fields.require(fields.textLength() == 0) }
+        if version >= 11 { fields.require(fields.stringLength() == 0) }
         var tagCount = fields.tagCount()
         // The id of the cluster, which only the quorum checks.
         if let size = fields.begin(tag: 0, of: &tagCount) {
-            fields.require(size < 128 && fields.skip(fields.textLength()).count == size - 1)
+            fields.require(size < 128 && fields.skip(fields.stringLength()).count == size - 1)
         }
         if version >= 15, let size = fields.begin(tag: 1, of: &tagCount) {
-            (terms.replicaId, terms.replicaEpoch) = (fields.integer(), fields.integer())
+            parameters.replicaId = fields.integer()
+            parameters.replicaEpoch = fields.integer()
             fields.require(size == 13 && fields.tagCount() == 0)
         }
-        guard fields.fits, tagCount == 0 else { return nil }
+        guard fields.isValid, tagCount == 0 else { return nil }
     }
 
     @inline(__always)
-    private static func readPosition(_ fields: inout ShortFormReader, _ version: Int16) -> FetchPosition {
+    private static func readPosition(_ fields: inout FastPathReader, version: Int16) -> FetchPosition {
         var position = FetchPosition()
         position.partition = fields.integer()
         if version >= 9 { position.currentLeaderEpoch = fields.integer() }
@@ -107,8 +122,10 @@ package struct SingleFetchRequest {
         if version >= 5 { position.logStartOffset = fields.integer() }
         position.partitionMaxBytes = fields.integer()
         var tagCount = fields.tagCount()
-        // The directory of the replica, likewise.
-        if version >= 17, let size = fields.begin(tag: 0, of: &tagCount) { fields.require(fields.skip(size).count == 16) }
+        // The replica's directory ID, which only the metadata quorum checks.
+        if version >= 17, let size = fields.begin(tag: 0, of: &tagCount) {
+            fields.require(fields.skip(size).count == 16)
+        }
         if version >= 18, let size = fields.begin(tag: 1, of: &tagCount) {
             position.highWatermark = fields.integer()
             fields.require(size == 8)
@@ -135,9 +152,10 @@ package struct SingleFetchResponse {
 
     package init() {}
 
-    /// `spare` is as for `ByteWriter`.
+    /// Encodes the response frame. `spare` is a buffer that `ByteWriter` may reuse.
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
-        let (isFlexible, recordBytes) = (version >= FetchResponse.flexibleFrom, records?.count ?? 0)
+        let isFlexible = version >= FetchResponse.flexibleFrom
+        let recordBytes = records?.count ?? 0
         let name = version < SingleFetchResponse.firstVersionWithIds ? WireSize.string(topicName, isFlexible) : 16
         let lengths = isFlexible ? 3 + sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: recordBytes + 1)) + 4 : 16
         let size = 30 + name + lengths + (version >= 5 ? 8 : 0) + (version >= 7 ? 6 : 0) + (version >= 11 ? 4 : 0)
@@ -151,22 +169,22 @@ package struct SingleFetchResponse {
             writer.writeInteger(ErrorCode.none.rawValue)
             writer.writeInteger(sessionId)
         }
-        writer.writeLength(1, isFlexible)
+        writer.writeLength(1, flexible: isFlexible)
         if version < SingleFetchResponse.firstVersionWithIds {
             writer.writeString(topicName, isFlexible)
         } else {
             writer.writeUuid(topicId)
         }
-        writer.writeLength(1, isFlexible)
+        writer.writeLength(1, flexible: isFlexible)
         writer.writeInteger(partition)
         writer.writeInteger(ErrorCode.none.rawValue)
         writer.writeInteger(highWatermark)
         writer.writeInteger(lastStableOffset)
         if version >= 5 { writer.writeInteger(logStartOffset) }
-        writer.writeLength(listsAborted ? 0 : -1, isFlexible)
-        // No replica is nearer.
+        writer.writeLength(listsAborted ? 0 : -1, flexible: isFlexible)
+        // No preferred read replica.
         if version >= 11 { writer.writeInteger(Int32(-1)) }
-        writer.writeLength(recordBytes, isFlexible)
+        writer.writeLength(recordBytes, flexible: isFlexible)
         if let records { writer.splice(records) }
         // Partition, topic and response end without tagged fields.
         for _ in 0..<(isFlexible ? 3 : 0) { writer.writeInteger(UInt8(0)) }

@@ -1,5 +1,6 @@
-// Produce for one partition without a transaction: what most programs send. Both types have the same bytes on the wire as
-// `ProduceRequest` and `ProduceResponse`, and no lists in memory, which cost more than all the rest of a small request.
+// Fast-path coding for a non-transactional, single-partition Produce, which most applications send. The wire format is
+// that of `ProduceRequest` and `ProduceResponse`, but no arrays are allocated; they would dominate the cost of a small
+// request.
 
 package import Basics
 package import Bytes
@@ -14,16 +15,17 @@ package struct SingleProduceRequest {
     package private(set) var partition: Int32 = 0
     package let records: ByteSlice
 
-    /// Reads a request of `version`. Returns nil for one with several partitions, a transaction, null records, unknown fields or a mistake:
-    /// `ProduceRequest` reads it, or says what is wrong.
+    /// Decodes a request of `version`. Returns nil if it is malformed or has several partitions, a transactional ID,
+    /// null records or unknown fields; the caller then falls back to `ProduceRequest`.
     package init?(_ reader: ByteReader, version: Int16) {
-        var fields = ShortFormReader(reader, isFlexible: version >= ProduceRequest.flexibleFrom)
+        var fields = FastPathReader(reader, isFlexible: version >= ProduceRequest.flexibleFrom)
         fields.require(ProduceRequest.versions.contains(version))
-        fields.require(fields.textLength() == -1)
-        (acks, timeoutMs) = (fields.integer(), fields.integer())
+        fields.require(fields.stringLength() == -1)
+        acks = fields.integer()
+        timeoutMs = fields.integer()
         fields.require(fields.length() == 1)
         if version < SingleProduceResponse.firstVersionWithIds {
-            topicName = reader.bytes[fields.skip(fields.textLength())]
+            topicName = reader.bytes[fields.skip(fields.stringLength())]
         } else {
             topicId = fields.uuid()
         }
@@ -31,7 +33,7 @@ package struct SingleProduceRequest {
         partition = fields.integer()
         records = reader.bytes[fields.skip(fields.length())]
         for _ in 0..<3 { fields.require(fields.tagCount() == 0) }
-        guard fields.fits else { return nil }
+        guard fields.isValid else { return nil }
     }
 }
 
@@ -48,29 +50,31 @@ package struct SingleProduceResponse {
 
     package init() {}
 
-    /// `spare` is as for `ByteWriter`.
+    /// Encodes the response frame. `spare` is a buffer that `ByteWriter` may reuse.
     package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
-        let (isFlexible, usesIds) = (version >= ProduceResponse.flexibleFrom, version >= SingleProduceResponse.firstVersionWithIds)
+        let isFlexible = version >= ProduceResponse.flexibleFrom
+        let usesIds = version >= SingleProduceResponse.firstVersionWithIds
         let name = usesIds ? 16 : WireSize.string(topicName, isFlexible)
         let size = 30 + name + (version >= 5 ? 8 : 0) + (isFlexible ? 8 : version >= 8 ? 14 : 8)
         var writer = ByteWriter(capacity: 4 + size, reusing: &spare)
         writer.writeInteger(Int32(clamping: size))
         writer.writeInteger(correlationId)
         if isFlexible { writer.writeInteger(UInt8(0)) }
-        writer.writeLength(1, isFlexible)
+        writer.writeLength(1, flexible: isFlexible)
         if usesIds { writer.writeUuid(topicId) } else { writer.writeString(topicName, isFlexible) }
-        writer.writeLength(1, isFlexible)
+        writer.writeLength(1, flexible: isFlexible)
         writer.writeInteger(partition)
         writer.writeInteger(ErrorCode.none.rawValue)
         writer.writeInteger(baseOffset)
         writer.writeInteger(logAppendTimeMs)
         if version >= 5 { writer.writeInteger(logStartOffset) }
         if version >= 8 {
-            // No errors of records, and no message.
-            writer.writeLength(0, isFlexible)
+            // No record errors and no error message.
+            writer.writeLength(0, flexible: isFlexible)
             writer.writeNullableString(nil, isFlexible)
         }
-        // Partition and topic end without tagged fields, and so does the response behind its throttle time.
+        // Empty tagged fields for the partition and topic, the throttle time, then empty tagged fields for the
+        // response.
         if isFlexible { writer.writeInteger(Int16(0)) }
         writer.writeInteger(Int32(0))
         if isFlexible { writer.writeInteger(UInt8(0)) }

@@ -22,7 +22,7 @@ package struct UnknownTags: Sendable, Equatable {
     package var isEmpty: Bool { entries.isEmpty }
 
     /// Adds a field whose tag is above all others.
-    mutating func append(_ tag: UInt32, _ bytes: ByteSlice) { entries.append(Entry(tag: tag, bytes: bytes)) }
+    mutating func append(_ tag: UInt32, bytes: ByteSlice) { entries.append(Entry(tag: tag, bytes: bytes)) }
 
     /// The bytes of the count and of these fields in a section that also has `known` other fields.
     package func sectionSize(known: Int) -> Int {
@@ -72,8 +72,8 @@ package struct TagReader {
     /// Keeps the bytes of an unknown field.
     @inline(never)
     package func keep(_ reader: inout ByteReader, in tags: inout UnknownTags) throws(DecodeError) {
-        try reader.charge(1, stride: MemoryLayout<UnknownTags.Entry>.stride, "tags")
-        tags.append(tag, try reader.readSlice(size, "tag"))
+        try reader.charge(1, stride: MemoryLayout<UnknownTags.Entry>.stride, field: "tags")
+        tags.append(tag, bytes: try reader.readSlice(size, field: "tag"))
     }
 }
 

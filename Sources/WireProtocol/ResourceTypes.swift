@@ -5,28 +5,28 @@ extension DescribeConfigsRequest {
 
     /// The open ports of this broker.
     package static let portsType: Int8 = 116
-    /// The plan of the balance, which the active controller has.
+    /// The balancer's plan, from the active controller.
     package static let balanceType: Int8 = 117
     /// The delayed records of a topic. IncrementalAlterConfigs cancels them.
     package static let delayedType: Int8 = 118
-    /// The definitions of AMQP. IncrementalAlterConfigs changes them.
+    /// AMQP definitions. IncrementalAlterConfigs changes them.
     package static let amqpType: Int8 = 119
-    /// The requests that this broker has refused lately.
+    /// Requests that this broker recently denied.
     package static let rejectionsType: Int8 = 120
     /// The metrics of this broker.
     package static let metricsType: Int8 = 121
-    /// What has happened to a group lately.
+    /// A group's recent events.
     package static let groupHistoryType: Int8 = 122
-    /// What the records of a share group wait for.
+    /// The state of a share group's unfinished records.
     package static let shareRecordsType: Int8 = 123
     /// The metrics that clients have sent.
     package static let clientMetricsType: Int8 = 124
     /// The connections of this broker.
     package static let connectionsType: Int8 = 125
-    /// What has changed in the cluster lately.
+    /// Recent cluster events.
     package static let eventsType: Int8 = 126
-    /// Where the records of a topic have a text.
+    /// A text search of a topic's records.
     package static let searchType: Int8 = 127
-    /// Lists and descriptions in the bucket, for restores.
+    /// Lists and describes the tiered storage bucket's contents, for restores.
     package static let bucketType: Int8 = 110
 }

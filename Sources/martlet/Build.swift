@@ -1,4 +1,5 @@
-// How the program was built. Only this module imports CRevision, because every commit recompiles the modules that depend on it.
+// How the program was built. Only this module imports CRevision, because every commit recompiles the modules that
+// depend on it.
 
 import CRevision
 

@@ -25,8 +25,8 @@ enum ClusterImageCommand {
         isClient: false, runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let folder = try arguments.only("FOLDER")
-        let found = try MetadataInspection(folder, RealFileSystem())
+        let directory = try arguments.only("FOLDER")
+        let found = try MetadataInspection(directory, fileSystem: RealFileSystem())
         if try arguments.wantsJson() {
             try found.json.print()
         } else {
@@ -34,7 +34,9 @@ enum ClusterImageCommand {
             table.rows = found.counts.map { [$0.what, "\($0.count)"] }
             try table.print(arguments)
         }
-        if let fault = found.fault { Diagnostics.print("martlet: the metadata log could not be read to its end: \(fault)") }
+        if let fault = found.fault {
+            Diagnostics.print("martlet: the metadata log could not be read to its end: \(fault)")
+        }
         return found.fault == nil ? 0 : 1
     }
 }
@@ -44,10 +46,12 @@ extension MetadataInspection {
         let parts = image.accessRecords
         return [
             ("end offset", Int(image.endOffset.rawValue)), ("topics", image.topics.count),
-            ("partitions", image.topics.values.reduce(0) { $0 + $1.partitions.count }), ("brokers", image.brokers.count),
+            ("partitions", image.topics.values.reduce(0) { $0 + $1.partitions.count }),
+            ("brokers", image.brokers.count),
             ("controllers", image.controllers.count), ("voters", voters.count), ("features", image.features.count),
             ("configured resources", image.configurations.count), ("rules", parts.rules.count),
-            ("credentials", parts.credentials.count), ("quotas", image.quotas.sorted.reduce(0) { $0 + $1.values.count }),
+            ("credentials", parts.credentials.count),
+            ("quotas", image.quotas.sorted.reduce(0) { $0 + $1.values.count }),
             ("tokens", parts.tokens.count),
         ]
     }

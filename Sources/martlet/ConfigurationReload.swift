@@ -7,24 +7,28 @@ import Environment
 
 enum ConfigurationReload {
     /// Compares the file with `running`, the configuration that the node has until it is restarted. May block.
-    static func logChanges(_ options: BrokerOptions, _ running: NodeConfiguration, _ logger: Logger) {
+    static func logChanges(_ options: BrokerOptions, running: NodeConfiguration, logger: Logger) {
         guard options.hasFile else { return }
         do {
-            let changed = changedKeys(try options.configuration(), running)
-            guard !changed.isEmpty else { return logger.info("configuration", "the configuration file has not changed") }
+            let changed = changedKeys(try options.configuration(), old: running)
+            guard !changed.isEmpty else {
+                return logger.info("configuration", message: "the configuration file has not changed")
+            }
             logger.warning(
                 "configuration",
-                "the configuration file has changed; restart the node, or change a running cluster with `martlet cluster set`",
-                [("keys", changed.joined(separator: ","))], isEvery: true)
+                message:
+                    "the configuration file has changed; restart the node, or change a running cluster with `martlet cluster set`",
+                fields: [("keys", changed.joined(separator: ","))], bypassRateLimit: true)
         } catch {
             logger.error(
-                "configuration", "the configuration file has errors: the node runs on, but would not start again",
-                [("reason", "\(error)")], isEvery: true)
+                "configuration",
+                message: "the configuration file has errors: the node runs on, but would not start again",
+                fields: [("reason", "\(error)")], bypassRateLimit: true)
         }
     }
 
     /// Returns the keys with different values of which at least one comes from the file.
-    private static func changedKeys(_ new: NodeConfiguration, _ old: NodeConfiguration) -> [String] {
+    private static func changedKeys(_ new: NodeConfiguration, old: NodeConfiguration) -> [String] {
         Set(new.configured.keys).union(old.configured.keys).sorted().filter { key in
             [new, old].contains { $0.origin(of: key) == .file } && new[key] != old[key]
         }

@@ -8,37 +8,37 @@ import Commands
 import Security
 import WireProtocol
 
-enum FirstUsers {
+enum BootstrapUsers {
     static func user(_ text: String) throws -> UserScramCredentialRecord {
-        // No message repeats a part of the text: a comma in the password would make any of them a part of it.
-        func fault(_ reason: String) -> UsageError {
+        // Errors never quote the input: if the password contains a comma, any field could be part of it.
+        func usageError(_ reason: String) -> UsageError {
             UsageError(description: "--add-scram: \(reason); expected SCRAM-SHA-512=[name=NAME,password=PASSWORD]")
         }
         guard let equals = text.firstIndex(of: "="), let mechanism = ScramMechanism(String(text[..<equals])) else {
-            throw fault("no known mechanism")
+            throw usageError("no known mechanism")
         }
         let list = text[text.index(after: equals)...]
-        guard list.hasPrefix("["), list.hasSuffix("]") else { throw fault("the brackets are missing") }
+        guard list.hasPrefix("["), list.hasSuffix("]") else { throw usageError("the brackets are missing") }
         var values: [String: String] = [:]
         for item in list.dropFirst().dropLast().split(separator: ",") {
-            guard let equals = item.firstIndex(of: "=") else { throw fault("a part between commas has no =") }
+            guard let equals = item.firstIndex(of: "=") else { throw usageError("a part between commas has no =") }
             // Quotation marks may stand around a value.
             let value = item[item.index(after: equals)...]
             let isQuoted = value.count > 1 && value.hasPrefix("\"") && value.hasSuffix("\"")
             values[String(item[..<equals])] = String(isQuoted ? value.dropFirst().dropLast() : value)
         }
         guard values.keys.allSatisfy(["name", "password", "iterations"].contains) else {
-            throw fault("only name, password and iterations are supported")
+            throw usageError("only name, password and iterations are supported")
         }
         guard let name = values["name"], !name.isEmpty, let password = values["password"], !password.isEmpty else {
-            throw fault("name or password is missing")
+            throw usageError("name or password is missing")
         }
         guard let iterations = values["iterations"].map({ Int($0) }) ?? ScramMechanism.iterations.lowerBound,
             ScramMechanism.iterations.contains(iterations)
-        else { throw fault("iterations must be from 4096 to 16384") }
-        let salt = secretBytes(ScramCredential.saltSize)
+        else { throw usageError("iterations must be from 4096 to 16384") }
+        let salt = secureRandomBytes(ScramCredential.saltSize)
         let credential = try ScramCredential(
-            mechanism, saltedPassword: try mechanism.salted(password, salt, iterations: iterations), salt: salt,
+            mechanism, saltedPassword: try mechanism.salted(password, salt: salt, iterations: iterations), salt: salt,
             iterations: iterations)
         return UserScramCredentialRecord {
             $0.name = name

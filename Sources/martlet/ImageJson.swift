@@ -1,4 +1,5 @@
-// The metadata image as JSON: all parts, sorted, with the names of the protocol. Passwords and other secrets are left out.
+// The metadata image as JSON: all parts, sorted, with the names of the protocol. Passwords and other secrets are left
+// out.
 
 import Basics
 import Broker
@@ -40,13 +41,26 @@ extension MetadataInspection {
             ("voters", .array(voters.map(ImageJson.voter))),
             ("features", .object(image.features.sorted { $0.key < $1.key }.map { ($0.key, .int($0.value)) })),
             ("brokers", .array(image.brokers.values.sorted { $0.id < $1.id }.map(ImageJson.broker))),
-            ("controllers", .array(image.controllers.sorted { $0.key < $1.key }.map { ImageJson.controller($0.value) })),
+            (
+                "controllers",
+                .array(image.controllers.sorted { $0.key < $1.key }.map { ImageJson.controller($0.value) })
+            ),
             ("topics", .array(image.topics.values.sorted { $0.name < $1.name }.map(ImageJson.topic))),
-            ("configs", .array(image.configurations.sorted { $0.key < $1.key }.map { ImageJson.configuration($0.key, $0.value) })),
-            ("acls", .array(parts.rules.map(ImageJson.rule))), ("scram", .array(parts.credentials.map(ImageJson.credential))),
+            (
+                "configs",
+                .array(
+                    image.configurations.sorted { $0.key < $1.key }.map {
+                        ImageJson.configuration($0.key, values: $0.value)
+                    })
+            ),
+            ("acls", .array(parts.rules.map(ImageJson.rule))),
+            ("scram", .array(parts.credentials.map(ImageJson.credential))),
             (
                 "clientQuotas",
-                .array(image.quotas.sorted.flatMap { entity, values in values.map { ImageJson.quota(entity, $0.key, $0.value) } })
+                .array(
+                    image.quotas.sorted.flatMap { entity, values in
+                        values.map { ImageJson.quota(entity, key: $0.key, value: $0.value) }
+                    })
             ),
             ("delegationTokens", .array(parts.tokens.map(ImageJson.token))),
             ("nextProducerId", .int(image.nextProducerId)),
@@ -58,14 +72,14 @@ private enum ImageJson {
     static func ids(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
     static func uuids(_ ids: [Uuid]) -> Json { .array(ids.map { .string("\($0)") }) }
 
-    static func endpoint(_ name: String, _ host: String, _ port: UInt16) -> Json {
+    static func endpoint(_ name: String, host: String, port: UInt16) -> Json {
         .object([("name", .string(name)), ("host", .string(host)), ("port", .int(port))])
     }
 
     static func voter(_ voter: MetadataInspection.Voter) -> Json {
         .object([
             ("id", .int(voter.id.rawValue)), ("directoryId", .string("\(voter.directory)")),
-            ("endpoints", .array(voter.endpoints.map { endpoint($0.name, $0.host, $0.port) })),
+            ("endpoints", .array(voter.endpoints.map { endpoint($0.name, host: $0.host, port: $0.port) })),
         ])
     }
 
@@ -74,7 +88,7 @@ private enum ImageJson {
             ("id", .int(broker.id.rawValue)), ("epoch", .int(broker.epoch)),
             ("incarnationId", .string("\(broker.incarnation)")), ("rack", .optional(broker.rack)),
             ("fenced", .bool(broker.isFenced)), ("inControlledShutdown", .bool(broker.isShuttingDown)),
-            ("endpoints", .array(broker.endpoints.map { endpoint($0.name, $0.host, $0.port) })),
+            ("endpoints", .array(broker.endpoints.map { endpoint($0.name, host: $0.host, port: $0.port) })),
             (
                 "features",
                 .object(
@@ -89,7 +103,7 @@ private enum ImageJson {
     static func controller(_ controller: RegisterControllerRecord) -> Json {
         .object([
             ("id", .int(controller.controllerId)), ("incarnationId", .string("\(controller.incarnationId)")),
-            ("endpoints", .array(controller.endPoints.map { endpoint($0.name, $0.host, $0.port) })),
+            ("endpoints", .array(controller.endPoints.map { endpoint($0.name, host: $0.host, port: $0.port) })),
             (
                 "features",
                 .object(
@@ -103,11 +117,11 @@ private enum ImageJson {
     static func topic(_ topic: TopicImage) -> Json {
         .object([
             ("name", .string(topic.name)), ("id", .string("\(topic.id)")),
-            ("partitions", .array(topic.sortedPartitions.map { partition($0.index, $0.image) })),
+            ("partitions", .array(topic.sortedPartitions.map { partition($0.index, partition: $0.image) })),
         ])
     }
 
-    private static func partition(_ index: Int32, _ partition: PartitionImage) -> Json {
+    private static func partition(_ index: Int32, partition: PartitionImage) -> Json {
         .object([
             ("partition", .int(index)), ("leader", .int(partition.leader.rawValue)),
             ("leaderEpoch", .int(partition.leaderEpoch.rawValue)), ("partitionEpoch", .int(partition.partitionEpoch)),
@@ -118,7 +132,7 @@ private enum ImageJson {
         ])
     }
 
-    static func configuration(_ resource: ConfigurationResource, _ values: [String: String]) -> Json {
+    static func configuration(_ resource: ConfigurationResource, values: [String: String]) -> Json {
         .object([
             ("resourceType", .int(resource.kind.rawValue)), ("resourceName", .string(resource.name)),
             (
@@ -147,7 +161,7 @@ private enum ImageJson {
         ])
     }
 
-    static func quota(_ entity: QuotaEntity, _ key: String, _ value: Double) -> Json {
+    static func quota(_ entity: QuotaEntity, key: String, value: Double) -> Json {
         .object([
             (
                 "entity",
@@ -162,7 +176,8 @@ private enum ImageJson {
 
     static func token(_ token: DelegationTokenRecord) -> Json {
         .object([
-            ("tokenId", .string(token.tokenId)), ("owner", .string(token.owner)), ("requester", .string(token.requester)),
+            ("tokenId", .string(token.tokenId)), ("owner", .string(token.owner)),
+            ("requester", .string(token.requester)),
             ("renewers", .array(token.renewers.map { .string($0) })), ("issueTimestamp", .int(token.issueTimestamp)),
             ("expirationTimestamp", .int(token.expirationTimestamp)), ("maxTimestamp", .int(token.maxTimestamp)),
         ])

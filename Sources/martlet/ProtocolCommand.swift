@@ -8,7 +8,8 @@ import Commands
 enum ProtocolCommand {
     static let spec = CommandSpec(
         name: "protocol", summary: "Print the supported requests and versions as Markdown.",
-        examples: [("martlet protocol > Docs/protocol-support.md", "update the page of the documentation")], isClient: false,
+        examples: [("martlet protocol > Docs/protocol-support.md", "update the page of the documentation")],
+        isClient: false,
         run: { arguments in
             try TextTable.printText(ProtocolSupport.markdown)
         })

@@ -1,19 +1,19 @@
-// What the process reports to its service manager: that the node starts, serves, reads its configuration again, or stops.
+// Notifies systemd (sd_notify) that the node is starting, ready, reloading or stopping.
 //
-// A start that recovers logs and a stop that hands over leaders take as long as they need: the service manager is asked for more
-// time before its limit ends. While the node serves, the watchdog learns that all event loops respond.
+// Log recovery and leadership handoff can take arbitrarily long, so the start and stop timeouts are extended
+// periodically. While the node is serving, the watchdog is fed only if every event loop responds.
 
 import Basics
 import Environment
 import Reactor
 
 /// Owner: loop 0. Does nothing for a process without a service manager.
-final class ServiceReports {
+final class SystemdNotifier {
     private enum Phase {
         case starting, serving, stopping
     }
 
-    /// The time that each message asks for, and the time until the next one.
+    /// The timeout extension requested by each notification. It is renewed every `extensionInterval`.
     private static let extensionTime = Duration.seconds(60)
     private static let extensionInterval = Duration.seconds(15)
     private static let retryDelay = Duration.milliseconds(100)
@@ -22,10 +22,10 @@ final class ServiceReports {
     private let loops: [any EventLoop]
     private let environment: Environment
     private var phase = Phase.starting
-    /// Lines that the service manager has not taken yet.
+    /// Notifications that have not been sent successfully yet.
     private var unsent: [String] = []
-    /// Loops that have not responded since they were last asked.
-    private var silentLoops: Set<Int> = []
+    /// Event loops that have not responded to the last ping.
+    private var unresponsiveLoops: Set<Int> = []
     private var timer: TimerToken?
 
     private init(_ environment: Environment) {
@@ -35,22 +35,26 @@ final class ServiceReports {
     }
 
     /// Reports the start. Any thread may call.
-    static func begin(_ environment: Environment) -> Confined<ServiceReports> {
-        let reports = Confined(ServiceReports(environment), to: environment.loops[0])
-        environment.loops[0].post { reports.value.enter(.starting) }
-        return reports
+    static func begin(_ environment: Environment) -> Confined<SystemdNotifier> {
+        let notifier = Confined(SystemdNotifier(environment), to: environment.loops[0])
+        environment.loops[0].post { notifier.value.enter(.starting) }
+        return notifier
     }
 
-    func nodeServes() { if phase == .starting { enter(.serving, "READY=1") } }
-    func nodeStops() { if phase != .stopping { enter(.stopping, "STOPPING=1") } }
+    func notifyReady() { if phase == .starting { enter(.serving, "READY=1") } }
+    func notifyStopping() { if phase != .stopping { enter(.stopping, "STOPPING=1") } }
 
-    /// Runs `work`, which may block, and reports its begin and end as a reload of the configuration.
+    /// Runs the blocking `work` on the thread pool, reporting RELOADING before it and READY after it.
     func reload(_ work: @escaping @Sendable () -> Void) {
-        if phase == .serving { enter(.serving, "RELOADING=1", "MONOTONIC_USEC=\(environment.clock.now.nanoseconds / 1000)") }
-        let reports = Confined(self, to: loops[0])
+        if phase == .serving {
+            enter(.serving, "RELOADING=1", "MONOTONIC_USEC=\(environment.clock.now.nanoseconds / 1000)")
+        }
+        let notifier = Confined(self, to: loops[0])
         environment.pool.run {
             work()
-            reports.confinement.post { if reports.value.phase == .serving { reports.value.enter(.serving, "READY=1") } }
+            notifier.confinement.post {
+                if notifier.value.phase == .serving { notifier.value.enter(.serving, "READY=1") }
+            }
         }
     }
 
@@ -68,25 +72,25 @@ final class ServiceReports {
         var next: Duration?
         switch phase {
         case .starting, .stopping:
-            lines.append("EXTEND_TIMEOUT_USEC=\(ServiceReports.extensionTime.wholeNanoseconds / 1000)")
-            next = ServiceReports.extensionInterval
+            lines.append("EXTEND_TIMEOUT_USEC=\(SystemdNotifier.extensionTime.wholeNanoseconds / 1000)")
+            next = SystemdNotifier.extensionInterval
         case .serving:
             guard let interval = socket.watchdogInterval else { break }
-            if silentLoops.isEmpty { lines.append("WATCHDOG=1") }
-            askLoops()
+            if unresponsiveLoops.isEmpty { lines.append("WATCHDOG=1") }
+            pingLoops()
             next = interval / 4
         }
-        if lines.isEmpty || socket.send(lines) { unsent = [] } else { next = ServiceReports.retryDelay }
+        if lines.isEmpty || socket.send(lines) { unsent = [] } else { next = SystemdNotifier.retryDelay }
         guard let next else { return }
         timer = loops[0].schedule(at: loops[0].now + next) { self.report() }
     }
 
-    private func askLoops() {
+    private func pingLoops() {
         let own = loops[0]
-        let reports = Confined(self, to: own)
-        for loop in loops.dropFirst() where silentLoops.insert(loop.index).inserted {
+        let notifier = Confined(self, to: own)
+        for loop in loops.dropFirst() where unresponsiveLoops.insert(loop.index).inserted {
             let index = loop.index
-            loop.post { own.post { reports.value.silentLoops.remove(index) } }
+            loop.post { own.post { notifier.value.unresponsiveLoops.remove(index) } }
         }
     }
 }

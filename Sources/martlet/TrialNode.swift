@@ -1,4 +1,4 @@
-// A node of a cluster for trying: a process of its own, which is started again when it dies.
+// Supervises the nodes of `martlet cluster try`. Each node is a child process that is restarted when it exits.
 
 import Basics
 import Bytes
@@ -8,7 +8,7 @@ import Environment
 import Reactor
 import Synchronization
 
-/// The nodes, and the end of all of them. Any thread may call.
+/// Tracks the running node processes and coordinates their shutdown. Thread-safe.
 final class TrialNodes: Sendable {
     private struct State {
         var running: [Int: ChildProcess] = [:]
@@ -18,14 +18,14 @@ final class TrialNodes: Sendable {
     }
 
     private let state = Mutex(State())
-    private let change = WaitPoint()
+    private let change = ConditionLock()
 
     var isStopping: Bool { state.withLock(\.isStopping) }
 
-    /// Why the nodes stopped by themselves; nil if they were asked to.
+    /// The failure that stopped the cluster; nil if the user requested the stop.
     var problem: String? { state.withLock(\.problem) }
 
-    /// Stops all nodes in order. Only the first reason counts.
+    /// Shuts down all nodes gracefully. Only the first reason is kept.
     func stop(because problem: String? = nil) {
         let running = state.withLock { state in
             if !state.isStopping { state.problem = problem }
@@ -36,8 +36,8 @@ final class TrialNodes: Sendable {
         change.locked { change.wakeAll() }
     }
 
-    /// Starts a process and returns it; nil if the nodes stop.
-    func start(_ number: Int, _ make: () throws -> ChildProcess) rethrows -> ChildProcess? {
+    /// Starts a process and returns it; nil if shutdown has begun.
+    func start(_ number: Int, make: () throws -> ChildProcess) rethrows -> ChildProcess? {
         try state.withLock { state in
             guard !state.isStopping else { return nil }
             let process = try make()
@@ -70,38 +70,38 @@ final class TrialNodes: Sendable {
     }
 }
 
-/// One node. Its `run` keeps a thread busy until the nodes stop.
+/// One supervised node. `run` blocks its thread until the cluster stops.
 struct TrialNode: Sendable {
-    /// A node that ends sooner than that, so often in a row, will not do better the next time.
-    private static let briefTime = Duration.seconds(10)
-    private static let briefTimesMax = 3
+    /// A node that exits within this time `maxEarlyExits` times in a row is not restarted.
+    private static let earlyExitThreshold = Duration.seconds(10)
+    private static let maxEarlyExits = 3
     private static let restartDelay = Duration.seconds(3)
 
     let number: Int
     /// The folder with the node's server.properties, log and process id.
-    let folder: String
+    let directory: String
     let program: String
     let files: any FileSystem
 
     func run(among nodes: TrialNodes) {
-        var briefTimes = 0
+        var earlyExits = 0
         while !nodes.isStopping {
             let begin = SystemClock().now
             do {
-                guard let process = try nodes.start(number, start) else { return }
+                guard let process = try nodes.start(number, make: start) else { return }
                 let ending = process.wait()
                 nodes.ended(number)
                 guard !nodes.isStopping else { return }
-                // A node that a signal ended may be started again as often as that happens.
-                var isBrief = false
-                if case .exited = ending { isBrief = SystemClock().now < begin + TrialNode.briefTime }
-                briefTimes = isBrief ? briefTimes + 1 : 0
+                // Being killed by a signal does not count toward the restart limit.
+                var exitedEarly = false
+                if case .exited = ending { exitedEarly = SystemClock().now < begin + TrialNode.earlyExitThreshold }
+                earlyExits = exitedEarly ? earlyExits + 1 : 0
                 Diagnostics.print("node \(number) \(TrialNode.text(ending)): \(lastLine())")
             } catch {
                 return nodes.stop(because: "node \(number) cannot be started: \(error)")
             }
-            guard briefTimes < TrialNode.briefTimesMax else {
-                return nodes.stop(because: "node \(number) cannot run; all that it said is in \(folder)/broker.log")
+            guard earlyExits < TrialNode.maxEarlyExits else {
+                return nodes.stop(because: "node \(number) cannot run; all that it said is in \(directory)/broker.log")
             }
             Diagnostics.print("it is started again in 3 s")
             nodes.wait(TrialNode.restartDelay)
@@ -109,15 +109,16 @@ struct TrialNode: Sendable {
     }
 
     private func start() throws -> ChildProcess {
-        let variables = ["MARTLET_TRIAL_PROGRAM=\(program)", "MARTLET_TRIAL_FOLDER=\(folder)"].map { Array($0.utf8) }
+        let variables = ["MARTLET_TRIAL_PROGRAM=\(program)", "MARTLET_TRIAL_FOLDER=\(directory)"].map { Array($0.utf8) }
         let process = try ChildProcess(
-            shell: #"cd "$MARTLET_TRIAL_FOLDER" && exec "$MARTLET_TRIAL_PROGRAM" broker server.properties 2>>broker.log"#,
+            shell:
+                #"cd "$MARTLET_TRIAL_FOLDER" && exec "$MARTLET_TRIAL_PROGRAM" broker server.properties 2>>broker.log"#,
             variables: variables, prefix: "MARTLET_TRIAL_", input: ByteSlice([]))
-        try files.writeText("\(process.identifier)\n", to: folder + "/pid")
+        try files.writeText("\(process.identifier)\n", to: directory + "/pid")
         return process
     }
 
-    private static func text(_ ending: ChildProcess.Ending) -> String {
+    private static func text(_ ending: ChildProcess.TerminationStatus) -> String {
         switch ending {
         case .exited(let code): "ended with code \(code)"
         case .killed(let signal): "was ended by signal \(signal)"
@@ -125,8 +126,8 @@ struct TrialNode: Sendable {
     }
 
     private func lastLine() -> String {
-        let log = folder + "/broker.log"
-        guard let file = try? files.open(log, .read), let size = try? file.size(),
+        let log = directory + "/broker.log"
+        guard let file = try? files.open(log, mode: .read), let size = try? file.size(),
             let end = try? file.read(at: max(0, size - 10_000), count: min(size, 10_000)),
             let line = String(decoding: end.array, as: UTF8.self).split(separator: "\n").last
         else { return "it has logged nothing" }
@@ -135,9 +136,9 @@ struct TrialNode: Sendable {
 }
 
 extension FileSystem {
-    /// Writes a small file whose loss does no harm.
+    /// Writes a small file without syncing it.
     func writeText(_ text: String, to path: String) throws(FileError) {
-        let file = try open(path, .replace)
+        let file = try open(path, mode: .replace)
         try file.write([ByteSlice(Array(text.utf8))], at: 0)
     }
 }

@@ -1,4 +1,4 @@
-// `martlet cluster try [FOLDER]`: three nodes on this machine, from the program alone.
+// `martlet cluster try`: runs a local cluster, three nodes by default, using only this executable.
 
 import Basics
 import Bytes
@@ -18,12 +18,15 @@ enum TryCommand {
         options: [
             OptionSpec(
                 "--ports", value: "PORT,…",
-                "Ports for clients in a new FOLDER, one for each node; controllers get the next ones. "
+                help: "Ports for clients in a new FOLDER, one for each node; controllers get the next ones. "
                     + "Default: 9092,9192,9292.")
         ],
         examples: [
             ("martlet cluster try", "start three nodes; clients connect to 127.0.0.1:9092"),
-            ("martlet cluster try /tmp/five --ports 9092,9192,9292,9392,9492", "start five nodes with their data elsewhere"),
+            (
+                "martlet cluster try /tmp/five --ports 9092,9192,9292,9392,9492",
+                "start five nodes with their data elsewhere"
+            ),
         ],
         isClient: false, runForCode: run)
 
@@ -33,28 +36,34 @@ enum TryCommand {
         try arguments.requireAtMost(1)
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         let files = real.environment.fileSystem
-        guard let program = Process.program, let here = Process.currentFolder else {
+        guard let program = Process.program, let here = Process.currentDirectory else {
             throw Failure("the path of the program or of this folder is not known")
         }
         let named = arguments.positional.first ?? "data-cluster"
-        let folder = named.hasPrefix("/") ? named : "\(here)/\(named)"
+        let directory = named.hasPrefix("/") ? named : "\(here)/\(named)"
         let ports = try self.ports(arguments.value("--ports"))
-        let isNew = files.isMissing("\(folder)/1/\(propertiesName)")
+        let isNew = files.isMissing("\(directory)/1/\(propertiesName)")
         if isNew {
-            try requireFree(ports.flatMap { [$0, $0 + 1] }, real, named)
-            try write(ports, to: folder, files)
+            try requireFree(ports.flatMap { [$0, $0 + 1] }, real: real, directory: named)
+            try write(ports, to: directory, files: files)
         } else if arguments.value("--ports") != nil {
-            throw UsageError(description: "\(named) has a cluster with its ports: leave out --ports, or name another folder")
+            throw UsageError(
+                description: "\(named) has a cluster with its ports: leave out --ports, or name another folder")
         }
-        let numbers = try files.entries(folder).compactMap { Int($0.name) }.sorted()
-        let brokers = try numbers.map { try address(of: "\(folder)/\($0)/\(propertiesName)") }
-        if !isNew { try requireFree(brokers.compactMap { $0.split(separator: ":").last.flatMap { UInt16($0) } }, real, named) }
+        let numbers = try files.entries(directory).compactMap { Int($0.name) }.sorted()
+        let brokers = try numbers.map { try address(of: "\(directory)/\($0)/\(propertiesName)") }
+        if !isNew {
+            try requireFree(
+                brokers.compactMap { $0.split(separator: ":").last.flatMap { UInt16($0) } }, real: real,
+                directory: named)
+        }
         return try run(
-            numbers.map { TrialNode(number: $0, folder: "\(folder)/\($0)", program: program, files: files) }, real,
+            numbers.map { TrialNode(number: $0, directory: "\(directory)/\($0)", program: program, files: files) },
+            real: real,
             greeting: "brokers \(brokers.joined(separator: ",")); data and logs in \(named); Ctrl-C stops")
     }
 
-    private static func run(_ nodes: [TrialNode], _ real: RealEnvironment, greeting: String) throws -> Int32 {
+    private static func run(_ nodes: [TrialNode], real: RealEnvironment, greeting: String) throws -> Int32 {
         let all = TrialNodes()
         real.start()
         try real.onSignal { _ in all.stop() }
@@ -76,30 +85,32 @@ enum TryCommand {
         let taken = Set(ports).union(ports.map { $0 + 1 })
         guard ports.count == words.count, taken.count == 2 * ports.count else {
             throw UsageError(
-                description: "--ports is \(text ?? ""); write numbers that are at least 2 apart, such as 9092,9192,9292")
+                description: "--ports is \(text ?? ""); write numbers that are at least 2 apart, such as 9092,9192,9292"
+            )
         }
         return ports
     }
 
-    private static func requireFree(_ ports: [UInt16], _ real: RealEnvironment, _ folder: String) throws {
+    private static func requireFree(_ ports: [UInt16], real: RealEnvironment, directory: String) throws {
         for port in ports {
             do {
-                try real.environment.network.requireFree(SocketAddress(host: "127.0.0.1", port: port))
+                try real.environment.network.checkAvailable(SocketAddress(host: "127.0.0.1", port: port))
             } catch {
                 throw Failure(
                     "port \(port) cannot be used: \(error). Stop the other program, perhaps a broker or another cluster, or begin a "
-                        + "cluster on other ports: martlet cluster try \((folder + "-2").shellWord) --ports 19092,19192,19292")
+                        + "cluster on other ports: martlet cluster try \((directory + "-2").shellWord) --ports 19092,19192,19292"
+                )
             }
         }
     }
 
     /// Writes a server.properties for each node of a new cluster.
-    private static func write(_ ports: [UInt16], to folder: String, _ files: any FileSystem) throws {
+    private static func write(_ ports: [UInt16], to directory: String, files: any FileSystem) throws {
         var random = SystemRandomNumberGenerator()
         let cluster = Uuid.random(using: &random)
         let voters = ports.enumerated().map { "\($0 + 1)@127.0.0.1:\($1 + 1)" }.joined(separator: ",")
         for (index, port) in ports.enumerated() {
-            let own = "\(folder)/\(index + 1)"
+            let own = "\(directory)/\(index + 1)"
             try files.createDirectory(own)
             try files.writeText(
                 """
@@ -120,7 +131,8 @@ enum TryCommand {
 
     /// Returns the address for clients in a node's file.
     private static func address(of file: String) throws -> String {
-        let text = try InputFile.contents(of: file, limit: 1 << 20).map { String(decoding: $0.array, as: UTF8.self) } ?? ""
+        let text =
+            try InputFile.contents(of: file, limit: 1 << 20).map { String(decoding: $0.array, as: UTF8.self) } ?? ""
         let lines = text.split(separator: "\n").filter { $0.hasPrefix("listeners=") }
         let first = lines.last?.dropFirst("listeners=".count).split(separator: ",").first
         guard let address = first?.split(separator: "/").last else { throw Failure("\(file) has no line listeners=") }

@@ -5,9 +5,9 @@ import Configuration
 import Testing
 
 @Suite struct HostNameTests {
-    private func names(_ settings: [String: String] = [:]) throws -> HostNames {
+    private func names(_ settings: [String: String] = [:]) throws -> HostHeaderAllowlist {
         let values = settings.map { ConfiguredValue(key: $0.key, value: $0.value, origin: .flag, source: "test") }
-        return HostNames(try NodeConfiguration(values))
+        return HostHeaderAllowlist(try NodeConfiguration(values))
     }
 
     @Test(arguments: ["127.0.0.1:9644", "10.1.2.3", "[::1]:9644", "localhost:9644", "LOCALHOST", "localhost.:80"])

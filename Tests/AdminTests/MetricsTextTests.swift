@@ -8,12 +8,13 @@ import Testing
         MetricFamily(
             name: "martlet_requests_total", kind: .counter, help: "Requests by API.",
             samples: [MetricSample(labels: #"api="Fetch""#, value: "3")]),
-        MetricFamily(name: "martlet_connections", kind: .gauge, help: "Open connections.", samples: [MetricSample(value: "2")]),
+        MetricFamily(
+            name: "martlet_connections", kind: .gauge, help: "Open connections.", samples: [MetricSample(value: "2")]),
     ]
 
     @Test func `Prometheus gets its text format`() {
         #expect(
-            MetricsText.page(families, .prometheus) == """
+            MetricsText.page(families, format: .prometheus) == """
                 # HELP martlet_requests_total Requests by API.
                 # TYPE martlet_requests_total counter
                 martlet_requests_total{api="Fetch"} 3
@@ -25,21 +26,26 @@ import Testing
     }
 
     @Test func `in OpenMetrics the name of a counter lacks its end, and the page has a mark at its own`() {
-        let lines = MetricsText.page(families, .openMetrics).split(separator: "\n")
-        #expect(lines.contains("# TYPE martlet_requests counter") && lines.contains(#"martlet_requests_total{api="Fetch"} 3"#))
+        let lines = MetricsText.page(families, format: .openMetrics).split(separator: "\n")
+        #expect(
+            lines.contains("# TYPE martlet_requests counter")
+                && lines.contains(#"martlet_requests_total{api="Fetch"} 3"#))
         #expect(lines.last == "# EOF")
     }
 
     @Test func `a value ends at its own quotation mark, whatever stands behind those of the text`() {
-        let labels = MetricSample.text(["group", "topic"], ["a\"\u{301}b\r\nc\\\u{301}", "orders"])
+        let labels = MetricSample.text(["group", "topic"], values: ["a\"\u{301}b\r\nc\\\u{301}", "orders"])
         // Bytes, since a character of the text has several scalars.
         #expect(Array(labels.utf8) == Array("group=\"a\\\"\u{301}b\r\\nc\\\\\u{301}\",topic=\"orders\"".utf8))
     }
 
     @Test func `OpenMetrics has no counter whose samples lack its end`() {
-        let count = MetricFamily(name: "requests_count", kind: .counter, help: "Requests.", samples: [MetricSample(value: "1")])
-        #expect(MetricsText.page([count], .openMetrics).contains("# TYPE requests_count unknown\nrequests_count 1\n"))
-        #expect(MetricsText.page([count], .prometheus).contains("# TYPE requests_count counter\n"))
+        let count = MetricFamily(
+            name: "requests_count", kind: .counter, help: "Requests.", samples: [MetricSample(value: "1")])
+        #expect(
+            MetricsText.page([count], format: .openMetrics).contains(
+                "# TYPE requests_count unknown\nrequests_count 1\n"))
+        #expect(MetricsText.page([count], format: .prometheus).contains("# TYPE requests_count counter\n"))
     }
 
     @Test(

@@ -14,7 +14,8 @@ import WireProtocol
         func kind(_ key: ApiKey) -> RequestKind? { ApiTable.complete[key]?.traits.kind }
         #expect(kind(.shareGroupHeartbeat) == .group && kind(.txnOffsetCommit) == .commit)
         let nodes: [ApiKey] = [
-            .writeTxnMarkers, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState, .deleteShareGroupState,
+            .writeTxnMarkers, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState,
+            .deleteShareGroupState,
             .readShareGroupStateSummary,
         ]
         #expect(nodes.allSatisfy { kind($0) == .node })
@@ -22,39 +23,44 @@ import WireProtocol
 
     @Test func `a request of a short turn took no time`() {
         var times = RequestTimes()
-        times.finishedAtOnce(.produce, at: start)
-        times.turnEnded(start, start + .microseconds(900))
+        times.finishedImmediately(.produce, at: start)
+        times.iterationEnded(start, end: start + .microseconds(900))
         #expect(times.histogram(.produce).counts[0] == 1 && times.histogram(.produce).sum == 0)
         #expect(times.histogram(.fetch).count == 0)
     }
 
     @Test func `the requests of a long turn took as long as the turn`() {
         var times = RequestTimes()
-        times.finishedAtOnce(.produce, at: start)
-        times.turnEnded(start, start)
+        times.finishedImmediately(.produce, at: start)
+        times.iterationEnded(start, end: start)
         let next = start + .seconds(1)
-        for _ in 0..<3 { times.finishedAtOnce(.produce, at: next) }
-        times.turnEnded(next, next + .milliseconds(200))
-        let (whole, local) = (times.histogram(.produce), times.histogram(.produce, .local))
+        for _ in 0..<3 { times.finishedImmediately(.produce, at: next) }
+        times.iterationEnded(next, end: next + .milliseconds(200))
+        let whole = times.histogram(.produce)
+        let local = times.histogram(.produce, phase: .local)
         #expect(whole.count == 4 && whole.counts[0] == 1 && whole.sum == 600_000_000)
-        #expect(local.counts == whole.counts && times.histogram(.produce, .remote).counts[0] == 4)
+        #expect(local.counts == whole.counts && times.histogram(.produce, phase: .remote).counts[0] == 4)
     }
 
     @Test func `a sample in the middle of a turn has no count that could fall`() {
         var times = RequestTimes()
-        times.finishedAtOnce(.fetch, at: start)
-        let before = times.withoutTurn(from: start).histogram(.fetch)
-        times.turnEnded(start, start + .seconds(2))
-        let after = times.withoutTurn(from: start + .seconds(2)).histogram(.fetch)
+        times.finishedImmediately(.fetch, at: start)
+        let before = times.excludingIteration(from: start).histogram(.fetch)
+        times.iterationEnded(start, end: start + .seconds(2))
+        let after = times.excludingIteration(from: start + .seconds(2)).histogram(.fetch)
         #expect(zip(before.counts, after.counts).allSatisfy { $0 <= $1 } && after.count == 1)
     }
 
     @Test func `the phases of a request add up to its time`() {
         var times = RequestTimes()
         times.finished(
-            .produce, queue: .milliseconds(1), local: .milliseconds(2), remote: .milliseconds(40), send: .milliseconds(5))
+            .produce, queue: .milliseconds(1), local: .milliseconds(2), remote: .milliseconds(40),
+            send: .milliseconds(5))
         #expect(times.histogram(.produce).sum == 48_000_000)
-        #expect(RequestPhase.allCases.map { times.histogram(.produce, $0).sum } == [1_000_000, 2_000_000, 40_000_000, 5_000_000])
+        #expect(
+            RequestPhase.allCases.map { times.histogram(.produce, phase: $0).sum } == [
+                1_000_000, 2_000_000, 40_000_000, 5_000_000,
+            ])
     }
 
     @Test func `a quantile lies between the bounds of its durations`() throws {

@@ -15,15 +15,23 @@ private struct Publisher {
 
     /// Returns the messages of ten seconds, and those of them that have waited.
     func run(mayWait: Bool = true) -> (sent: Int, waited: Int) {
-        var (paces, open) = (starts.map { _ in Pace() }, [(end: Int64, channel: Int)]())
-        var (sent, waited, time, lastWait) = (0, 0, Int64(0), Instant(nanoseconds: 0))
+        var paces = starts.map { _ in AdaptiveLinger() }
+        var open = [(end: Int64, channel: Int)]()
+        var sent = 0
+        var waited = 0
+        var time = Int64(0)
+        var lastWait = Instant(nanoseconds: 0)
         while time < 10_000_000 {
             if open.count >= window { time = max(time, open.map(\.end).min() ?? 0) }
             open.removeAll { $0.end <= time }
-            let (now, channel) = (Instant(nanoseconds: 1_234_000_000 + time * 1000), sent % starts.count { $0 <= time })
+            let now = Instant(nanoseconds: 1_234_000_000 + time * 1000)
+            let channel = sent % starts.count { $0 <= time }
             let isEarly = open.contains { $0.channel == channel }
-            let waits = paces[channel].admits(at: now, isEarly: isEarly, lastWait: lastWait) && mayWait
-            if waits { (waited, lastWait) = (waited + 1, now) }
+            let waits = paces[channel].shouldLinger(at: now, isPipelined: isEarly, lastWait: lastWait) && mayWait
+            if waits {
+                waited += 1
+                lastWait = now
+            }
             open.append((time + (waits ? 6000 : 1000), channel))
             sent += 1
             time += (sent % jobSize == 0 ? 100_000 : gap)
@@ -41,7 +49,9 @@ private struct Publisher {
     }
 
     @Test func `slow streams, bursts, and who waits for each confirm never wait`() {
-        for publisher in [Publisher(gap: 600), Publisher(gap: 20, window: 20, jobSize: 300), Publisher(gap: 20, window: 1)] {
+        for publisher in [
+            Publisher(gap: 600), Publisher(gap: 20, window: 20, jobSize: 300), Publisher(gap: 20, window: 1),
+        ] {
             #expect(publisher.run().waited == 0, "\(publisher)")
         }
     }
@@ -49,7 +59,8 @@ private struct Publisher {
     @Test(arguments: [[0], [0, 150_000]] as [[Int64]])
     func `a publisher with a small window keeps nine tenths of its rate, also on several channels`(starts: [Int64]) {
         let publisher = Publisher(window: 12, starts: starts)
-        let (free, found) = (publisher.run(mayWait: false), publisher.run())
+        let free = publisher.run(mayWait: false)
+        let found = publisher.run()
         #expect(found.waited > 0)
         #expect(found.sent * 10 > free.sent * 9)
     }

@@ -18,16 +18,19 @@ import Testing
         // One empty word would be the empty key, which has none.
         let keys = rows(of: ["a", "b", ""], count: 4).filter { $0 != [""] }
         for words in rows(of: ["a", "b", "*", "#"], count: 4) {
-            guard let pattern = TopicPattern(Name(words.joined(separator: ".").utf8)) else {
+            guard let pattern = TopicPattern(ShortString(words.joined(separator: ".").utf8)) else {
                 #expect(!words.contains("*") && !words.contains("#"))
                 continue
             }
             let wrong = keys.filter {
-                pattern.matches(TopicPattern.words(Name($0.joined(separator: ".").utf8))) != matches(words[...], $0[...])
+                pattern.matches(TopicPattern.words(ShortString($0.joined(separator: ".").utf8)))
+                    != matches(words[...], $0[...])
             }
             #expect(wrong.isEmpty, "\(words)")
         }
     }
 
-    @Test func `names that only look alike differ`() { #expect(Name("\u{e9}".utf8) != Name("e\u{301}".utf8)) }
+    @Test func `names that only look alike differ`() {
+        #expect(ShortString("\u{e9}".utf8) != ShortString("e\u{301}".utf8))
+    }
 }

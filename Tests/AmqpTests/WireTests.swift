@@ -24,7 +24,9 @@ private func publish(_ body: [UInt8], channel: UInt8 = 1, size: Int? = nil) -> [
 
 /// The number of commands in a stream that arrives in `parts`.
 private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int {
-    var (frames, assembler, count) = (FrameReader(frameMax: 8192), CommandAssembler(), 0)
+    var frames = FrameReader(maxFrame: 8192)
+    var assembler = CommandAssembler()
+    var count = 0
     for part in parts {
         var rest = ByteSlice(part)
         while let frame = try frames.next(from: &rest) { if try assembler.add(frame) != nil { count += 1 } }
@@ -75,7 +77,8 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
 
     @Test func `a table with values of all types goes out as it came`() throws {
         let sizes: [(Unicode.Scalar, Int)] = [
-            ("t", 1), ("b", 1), ("B", 1), ("s", 2), ("u", 2), ("I", 4), ("i", 4), ("l", 8), ("f", 4), ("d", 8), ("D", 5), ("T", 8),
+            ("t", 1), ("b", 1), ("B", 1), ("s", 2), ("u", 2), ("I", 4), ("i", 4), ("l", 8), ("f", 4), ("d", 8),
+            ("D", 5), ("T", 8),
             ("V", 0),
         ]
         var fields = sizes.flatMap {
@@ -91,11 +94,14 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
     }
 
     @Test func `tables that lie too deep in each other are refused`() {
-        var reader = FieldReader(ByteSlice((0..<1000).reduce(long([])) { inner, _ in long([0, UInt8(ascii: "F")] + inner) }))
+        var reader = FieldReader(
+            ByteSlice((0..<1000).reduce(long([])) { inner, _ in long([0, UInt8(ascii: "F")] + inner) }))
         #expect(throws: AmqpError.self) { try reader.table() }
     }
 
-    @Test(arguments: 0..<8) func `changed bytes give commands or an error, and properties that can be read again`(seed: UInt64)
+    @Test(arguments: 0..<8) func `changed bytes give commands or an error, and properties that can be read again`(
+        seed: UInt64
+    )
         throws
     {
         var random = SeededRandom(seed: seed)
@@ -104,7 +110,8 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
         let stream = Array(publish(body).joined())
         var readCount = 0
         for _ in 0..<2000 {
-            var (changedStream, changed) = (stream, properties)
+            var changedStream = stream
+            var changed = properties
             changedStream[Int.random(in: 0..<45, using: &random)] = .random(in: 0...255, using: &random)
             #expect((try? commandCount([changedStream])) ?? 0 <= 1)
             changed[Int.random(in: changed.indices, using: &random)] = .random(in: 0...255, using: &random)

@@ -20,11 +20,13 @@ import Testing
         model.run()
         model.expectNoRepetition(from: first)
         let added = Int32(model.cluster.brokers.count)
-        #expect(model.replicaCount(on: added) > 0 && model.leaderCount(on: added) > 0 && (hasRacks || model.spread <= 10))
+        #expect(
+            model.replicaCount(on: added) > 0 && model.leaderCount(on: added) > 0 && (hasRacks || model.spread <= 10))
     }
 
     @Test(arguments: seeds) func `it ends and moves nothing twice while sizes and traffic jump`(seed: UInt64) {
-        var (model, random) = (ModelCluster(seed: seed), SeededRandom(seed: seed))
+        var model = ModelCluster(seed: seed)
+        var random = SeededRandom(seed: seed)
         for _ in 0..<3 {
             model.run { model in
                 let index = Int.random(in: model.cluster.partitions.indices, using: &random)
@@ -35,13 +37,17 @@ import Testing
         model.expectNoRepetition()
     }
 
-    @Test(arguments: seeds) func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(
+    @Test(arguments: seeds)
+    func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(
         seed: UInt64
     ) {
         var model = ModelCluster(seed: seed)
         model.cluster.partitions = model.cluster.partitions.map { partition in
             var partition = partition
-            if partition.replicas == [NodeId(1)] { (partition.replicas, partition.leader) = ([NodeId(3)], NodeId(3)) }
+            if partition.replicas == [NodeId(1)] {
+                partition.replicas = [NodeId(3)]
+                partition.leader = NodeId(3)
+            }
             partition.inSync = partition.replicas
             return partition
         }
@@ -61,7 +67,8 @@ import Testing
         #expect(!BalanceStep(well.cluster).starts.isEmpty)
         let index = well.cluster.partitions.firstIndex { $0.replicas.count > 1 } ?? 0
         let illnesses: [(reason: String, cause: (inout ModelCluster) -> Void)] = [
-            ("broker 2 is down", { $0.stop(2, for: .seconds(599)) }), ("broker 3 stops", { $0[broker: 3].state = .stopping }),
+            ("broker 2 is down", { $0.stop(2, for: .seconds(599)) }),
+            ("broker 3 stops", { $0[broker: 3].state = .stopping }),
             ("broker 4 has not reported", { $0[broker: 4].capacity = 0 }),
             ("until node 9 is upgraded", { $0.cluster.awaitedNodes = "node 9 is upgraded" }),
             ("t-\(index) has no leader", { $0.cluster.partitions[index].leader = .none }),
@@ -87,7 +94,8 @@ import Testing
         model.cluster.settings.mode = .suggest
         let suggested = BalanceStep(model.cluster)
         #expect(
-            suggested.starts.isEmpty && suggested.report.state == .suggesting && suggested.report.moves == carriedOut.report.moves)
+            suggested.starts.isEmpty && suggested.report.state == .suggesting
+                && suggested.report.moves == carriedOut.report.moves)
         #expect(carriedOut.starts.first?.move == suggested.report.moves.first)
         #expect(BalanceReport(suggested.report.entries.reversed()) == suggested.report)
     }

@@ -16,8 +16,11 @@ import Testing
         var model = Self.grown()
         let report = model.report
         #expect(report.bytesToCopy == 6 * ModelCluster.gigabyte && report.leastTime == .seconds(6 * 32))
-        #expect(report.brokers.map(\.now.replicas) == [8, 8, 8, 0] && report.brokers.map(\.planned.replicas) == [6, 6, 6, 6])
-        #expect(report.moves.first?.explanation == "broker 3 is 8.0% full with 8 replicas, broker 4 is 0.0% full with 0")
+        #expect(
+            report.brokers.map(\.now.replicas) == [8, 8, 8, 0]
+                && report.brokers.map(\.planned.replicas) == [6, 6, 6, 6])
+        #expect(
+            report.moves.first?.explanation == "broker 3 is 8.0% full with 8 replicas, broker 4 is 0.0% full with 0")
         model.run()
         #expect(model.moves.count { $0.kind == .replica } == 6 && (1...4).allSatisfy { model.leaderCount(on: $0) == 3 })
     }
@@ -35,7 +38,9 @@ import Testing
         model.add([1, 2], count: 4, traffic: 1_000_000)
         model.add([2, 1], count: 4)
         model.run()
-        #expect(model.report.brokers.map(\.now.traffic) == [2_000_000, 2_000_000] && model.moves.allSatisfy { $0.kind == .leader })
+        #expect(
+            model.report.brokers.map(\.now.traffic) == [2_000_000, 2_000_000]
+                && model.moves.allSatisfy { $0.kind == .leader })
     }
 
     @Test func `empty partitions are spread, and small ones do not flee from a huge one`() {
@@ -78,7 +83,8 @@ import Testing
         model.stop(1, for: .seconds(600))
         model.run()
         #expect(model.moves.map(\.partition.partition) == [2])
-        #expect(model.report.obstacles.map(\.partition.partition) == [0, 1] && model.report.reason == "t-0 has no leader")
+        #expect(
+            model.report.obstacles.map(\.partition.partition) == [0, 1] && model.report.reason == "t-0 has no leader")
     }
 
     @Test func `a broker gets nothing that is cordoned, or lacks space or files`() {
@@ -146,12 +152,18 @@ import Testing
         #expect(model.step().starts.count == 1)
     }
 
-    @Test(arguments: [0, 500, 900, 5000]) func `a copy keeps to the throttle unless it could not end so`(written: Int64) {
+    @Test(arguments: [0, 500, 900, 5000]) func `a copy keeps to the throttle unless it could not end so`(written: Int64)
+    {
         // The throttle lets 1,000 records through in a second.
-        var (progress, end, leaderEnd, fastest) = (CopyProgress(), Offset(0), Offset(500_000), 1)
+        var progress = CopyProgress()
+        var end = Offset(0)
+        var leaderEnd = Offset(500_000)
+        var fastest = 1
         for second in 0..<Int64(2000) where end < leaderEnd {
             progress.record(end: end, leaderEnd: leaderEnd, at: Instant(nanoseconds: second * 1_000_000_000))
-            (end, leaderEnd, fastest) = (end + 1000 * Int64(progress.speedup), leaderEnd + written, max(fastest, progress.speedup))
+            end = end + 1000 * Int64(progress.speedup)
+            leaderEnd = leaderEnd + written
+            fastest = max(fastest, progress.speedup)
         }
         #expect(end >= leaderEnd && fastest == [0: 1, 500: 1, 900: 2, 5000: 8][written])
     }
@@ -164,10 +176,12 @@ import Testing
     }
 
     @Test func `invalid entries of a ledger or a report are left out`() {
-        let key = BalanceLedger.key(TopicIdPartition(Uuid(high: 1, low: 2), 0))
+        let key = BalanceLedger.key(TopicIdPartition(Uuid(high: 1, low: 2), partition: 0))
         #expect(BalanceLedger([key: "soon", "x:y": "1 2 0", "lost": "many"]) == BalanceLedger())
         #expect(BalanceReport([("state", ["on"])]) == nil)
-        let report = BalanceReport([("state", ["on", "moving", "0", "0", "x", ""]), ("move.0", ["t"]), ("broker.0", [])])
+        let report = BalanceReport([
+            ("state", ["on", "moving", "0", "0", "x", ""]), ("move.0", ["t"]), ("broker.0", []),
+        ])
         #expect(report?.moves == [] && report?.brokers == [] && report?.leastTime == .zero)
     }
 }

@@ -14,12 +14,16 @@ struct ModelCluster {
     /// Brokers 1, 2, 3 and so on, with capacities in GiB.
     init(capacities: [Int], racks: [String] = []) {
         var settings = BalanceSettings()
-        (settings.mode, settings.replaceAfter) = (.on, .seconds(600))
+        settings.mode = .on
+        settings.replaceAfter = .seconds(600)
         cluster = BalanceCluster(settings, brokers: [], partitions: [])
-        for (index, capacity) in capacities.enumerated() { addBroker(capacity, rack: racks.isEmpty ? nil : racks[index]) }
+        for (index, capacity) in capacities.enumerated() {
+            addBroker(capacity, rack: racks.isEmpty ? nil : racks[index])
+        }
     }
 
-    /// Four to nine brokers of different size, with racks or without, and partitions of very different size and traffic anywhere.
+    /// Four to nine brokers of different size, with racks or without, and partitions of very different size and traffic
+    /// anywhere.
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let count = Int.random(in: 4...9, using: &random)
@@ -28,8 +32,10 @@ struct ModelCluster {
             capacities: (0..<count).map { _ in Int.random(in: 600...1500, using: &random) },
             racks: rackCount == 0 ? [] : (0..<count).map { "r\($0 % rackCount)" })
         for _ in 0..<count * 12 {
-            let replicas = Array(Array(1...Int32(count)).shuffled(using: &random).prefix(Int.random(in: 1...3, using: &random)))
-            let size = Int.random(in: 0...4, using: &random) * Int.random(in: 0...5 * ModelCluster.gigabyte, using: &random)
+            let replicas = Array(
+                Array(1...Int32(count)).shuffled(using: &random).prefix(Int.random(in: 1...3, using: &random)))
+            let size =
+                Int.random(in: 0...4, using: &random) * Int.random(in: 0...5 * ModelCluster.gigabyte, using: &random)
             add(
                 replicas, bytes: size,
                 traffic: Int.random(in: 0...3, using: &random) * Int.random(in: 0...1_000_000, using: &random))
@@ -38,15 +44,20 @@ struct ModelCluster {
 
     mutating func addBroker(_ capacity: Int, rack: String? = nil) {
         var broker = BalanceBroker(NodeId(Int32(cluster.brokers.count + 1)))
-        (broker.capacity, broker.usable, broker.rack) = (capacity * ModelCluster.gigabyte, capacity * ModelCluster.gigabyte, rack)
+        broker.capacity = capacity * ModelCluster.gigabyte
+        broker.usable = capacity * ModelCluster.gigabyte
+        broker.rack = rack
         cluster.brokers.append(broker)
     }
 
-    mutating func add(_ replicas: [Int32], count: Int = 1, bytes: Int = gigabyte, traffic: Int = 0, topic: String = "t") {
+    mutating func add(_ replicas: [Int32], count: Int = 1, bytes: Int = gigabyte, traffic: Int = 0, topic: String = "t")
+    {
         for _ in 0..<count {
-            let (id, ids) = (TopicIdPartition(Uuid(high: 1, low: 2), Int32(cluster.partitions.count)), replicas.map(NodeId.init))
+            let id = TopicIdPartition(Uuid(high: 1, low: 2), partition: Int32(cluster.partitions.count))
+            let ids = replicas.map(NodeId.init)
             var partition = BalancePartition(id, topic: topic, replicas: ids, inSync: ids, leader: ids[0])
-            (partition.bytes, partition.traffic) = (bytes, traffic)
+            partition.bytes = bytes
+            partition.traffic = traffic
             cluster.partitions.append(partition)
         }
     }
@@ -71,11 +82,15 @@ struct ModelCluster {
 
     func replicaCount(on id: Int32) -> Int { cluster.partitions.count { $0.replicas.contains(NodeId(id)) } }
     func leaderCount(on id: Int32) -> Int { cluster.partitions.count { $0.leader == NodeId(id) } }
-    private func bytes(on id: NodeId) -> Int { cluster.partitions.reduce(0) { $0 + ($1.replicas.contains(id) ? $1.bytes : 0) } }
+    private func bytes(on id: NodeId) -> Int {
+        cluster.partitions.reduce(0) { $0 + ($1.replicas.contains(id) ? $1.bytes : 0) }
+    }
 
     /// The percentage points between the fullest and the emptiest of the brokers that serve.
     var spread: Double {
-        let uses = cluster.brokers.filter { $0.state == .serving }.map { 100 * Double(bytes(on: $0.id)) / Double($0.capacity) }
+        let uses = cluster.brokers.filter { $0.state == .serving }.map {
+            100 * Double(bytes(on: $0.id)) / Double($0.capacity)
+        }
         return (uses.max() ?? 0) - (uses.min() ?? 0)
     }
 
@@ -91,42 +106,50 @@ struct ModelCluster {
     @discardableResult
     mutating func step() -> BalanceStep {
         let step = BalanceStep(cluster)
-        #expect(step.starts.count <= cluster.settings.movesMax)
+        #expect(step.starts.count <= cluster.settings.maxMoves)
         for planned in step.cancellations { place(Int(planned.id.partition), on: planned.replicas) }
         for planned in step.starts { begin(planned) }
         cluster.ledger = BalanceLedger(step.ledger.entries)
         cluster.now.milliseconds += 1000
         let copies = cluster.partitions.filter(\.isReassigned)
-        #expect(step.starts.isEmpty || copies.count <= cluster.settings.movesMax)
+        #expect(step.starts.isEmpty || copies.count <= cluster.settings.maxMoves)
         #expect(
-            step.starts.isEmpty || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 }
+            step.starts.isEmpty
+                || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 }
         )
         return step
     }
 
     private mutating func begin(_ planned: PlannedMove) {
-        let (move, index) = (planned.move, Int(planned.id.partition))
+        let move = planned.move
+        let index = Int(planned.id.partition)
         let before = cluster.partitions[index]
         moves.append(move)
         #expect(!before.isReassigned && Set(planned.replicas).count == before.replicas.count, "\(move)")
         #expect(self[broker: move.to.rawValue].state == .serving, "\(move)")
         guard move.kind == .replica else {
             #expect(
-                Set(planned.replicas) == Set(before.replicas) && planned.replicas[0] == move.to && before.inSync.contains(move.to))
-            (cluster.partitions[index].replicas, cluster.partitions[index].leader) = (planned.replicas, move.to)
+                Set(planned.replicas) == Set(before.replicas) && planned.replicas[0] == move.to
+                    && before.inSync.contains(move.to))
+            cluster.partitions[index].replicas = planned.replicas
+            cluster.partitions[index].leader = move.to
             return
         }
         #expect(Set(planned.replicas).symmetricDifference(before.replicas) == [move.from, move.to], "\(move)")
-        #expect([.lost, .drain].contains(move.reason) || crowding(planned.replicas) <= crowding(before.replicas), "\(move)")
+        #expect(
+            [.lost, .drain].contains(move.reason) || crowding(planned.replicas) <= crowding(before.replicas), "\(move)")
         cluster.partitions[index].replicas = planned.replicas + [move.from]
-        (cluster.partitions[index].adding, cluster.partitions[index].removing) = ([move.to], [move.from])
+        cluster.partitions[index].adding = [move.to]
+        cluster.partitions[index].removing = [move.from]
         let target = self[broker: move.to.rawValue]
         #expect(bytes(on: move.to) <= target.usable - target.capacity / 10, "\(move)")
     }
 
     private mutating func place(_ index: Int, on replicas: [NodeId]) {
         var partition = cluster.partitions[index]
-        (partition.replicas, partition.adding, partition.removing) = (replicas, [], [])
+        partition.replicas = replicas
+        partition.adding = []
+        partition.removing = []
         partition.inSync = replicas.filter { self[broker: $0.rawValue].state == .serving }
         if !replicas.contains(partition.leader) { partition.leader = partition.inSync.first ?? .none }
         cluster.partitions[index] = partition
@@ -138,7 +161,8 @@ struct ModelCluster {
         for _ in 0..<2000 {
             meanwhile(&self)
             if step().starts.isEmpty, !cluster.partitions.contains(where: \.isReassigned) { return }
-            for (index, partition) in cluster.partitions.enumerated() where partition.isReassigned && Bool.random(using: &random) {
+            for (index, partition) in cluster.partitions.enumerated()
+            where partition.isReassigned && Bool.random(using: &random) {
                 place(index, on: partition.replicas.filter { !partition.removing.contains($0) })
             }
         }

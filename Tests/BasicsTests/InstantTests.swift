@@ -16,7 +16,8 @@ import Testing
 
     @Test(arguments: [0, 1, -1, 123_456_789_012, -5_000_000_000, Int64.max / 2])
     func `the difference of two instants leads from one to the other`(nanoseconds: Int64) {
-        let (start, end) = (Instant(nanoseconds: 7), Instant(nanoseconds: 7 + nanoseconds))
+        let start = Instant(nanoseconds: 7)
+        let end = Instant(nanoseconds: 7 + nanoseconds)
         #expect(end - start == .nanoseconds(nanoseconds))
         #expect(start + (end - start) == end)
     }

@@ -30,7 +30,9 @@ import Testing
     }
 
     /// A password without quotation marks falls apart into words.
-    @Test(arguments: ["a b=secret", "a secret", "a;secret", "a; secret b=c", "'secret", "a secret=", "secret, b", "a; secret {"])
+    @Test(arguments: [
+        "a b=secret", "a secret", "a;secret", "a; secret b=c", "'secret", "a secret=", "secret, b", "a; secret {",
+    ])
     func `no part of a password is in an explanation`(password: String) {
         for text in ["\(Self.module) password=\(password);", "A { \(Self.module) password=\(password); };"] {
             do throws(JaasEntry.Failure) {

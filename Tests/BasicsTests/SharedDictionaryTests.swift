@@ -13,8 +13,12 @@ import Testing
             let key = Int.random(in: 0..<3000, using: &generator)
             switch Int.random(in: 0..<8, using: &generator) {
             case 0: #expect(shared.removeValue(forKey: key) == plain.removeValue(forKey: key))
-            case 1: (plain[key], shared[key]) = (nil, nil)
-            case 2, 3: (plain[key], shared[key]) = ([step], [step])
+            case 1:
+                plain[key] = nil
+                shared[key] = nil
+            case 2, 3:
+                plain[key] = [step]
+                shared[key] = [step]
             default:
                 plain[key, default: []].append(step)
                 shared[key, default: []].append(step)
@@ -30,7 +34,8 @@ import Testing
     }
 
     @Test func `two are equal whatever way they came to their elements`() {
-        var (grown, small) = (SharedDictionary<Int, Int>(), SharedDictionary<Int, Int>())
+        var grown = SharedDictionary<Int, Int>()
+        var small = SharedDictionary<Int, Int>()
         for number in 0..<1000 { grown[number] = number }
         for number in 3..<1000 { grown[number] = nil }
         for number in [2, 0, 1] { small[number] = number }

@@ -7,12 +7,14 @@ import Testing
 @Suite struct ShellWordTests {
     /// Clients choose the names of groups.
     @Test(arguments: [
-        "billing", "", "two words", "a;reboot", "$(reboot)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J", "a'\u{301}b", "~",
+        "billing", "", "two words", "a;reboot", "$(reboot)", "it's", "'", "`x`", "a\\b", "a\nb'\\", "x\u{1b}[2J",
+        "a'\u{301}b", "~",
         "\u{202e}x",
         "käse-øl",
     ])
     func `a shell reads a name as one word`(name: String) throws {
-        let (shell, output) = (Process(), Pipe())
+        let shell = Process()
+        let output = Pipe()
         shell.executableURL = URL(fileURLWithPath: "/bin/bash")
         shell.arguments = ["-c", "printf '%s|' \(name.shellWord)"]
         shell.standardOutput = output

@@ -39,12 +39,18 @@ import Testing
     }
 
     @Test func `another encoding is named with its line`() {
-        #expect(throws: TextEncodingError(reason: .notUtf8(byte: 0xfc), line: 2)) { try decodeText([0x61, 0x0a, 0xfc, 0x62]) }
+        #expect(throws: TextEncodingError(reason: .notUtf8(byte: 0xfc), line: 2)) {
+            try decodeText([0x61, 0x0a, 0xfc, 0x62])
+        }
         #expect(throws: TextEncodingError(reason: .notUtf8(byte: 0xc3), line: 1)) {
             try decodeText([0x61, 0x62, 0x63, 0x64, 0xc3])
         }
-        #expect(throws: TextEncodingError(reason: .brokenUtf16, line: 1)) { try decodeText([0xff, 0xfe, 0x61, 0, 0x62]) }
-        #expect(throws: TextEncodingError(reason: .utf32, line: 1)) { try decodeText([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]) }
+        #expect(throws: TextEncodingError(reason: .brokenUtf16, line: 1)) {
+            try decodeText([0xff, 0xfe, 0x61, 0, 0x62])
+        }
+        #expect(throws: TextEncodingError(reason: .utf32, line: 1)) {
+            try decodeText([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0])
+        }
     }
 
     @Test func `what a terminal would obey is printed as an escape`() {

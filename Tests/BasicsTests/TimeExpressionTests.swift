@@ -4,7 +4,9 @@ import Testing
 @Suite struct TimeExpressionTests {
     private static let now = Timestamp(milliseconds: 1_800_000_000_000)
 
-    private func time(_ text: String) -> String? { TimeExpression.time(text, now: Self.now).map { TimeExpression.text($0) } }
+    private func time(_ text: String) -> String? {
+        TimeExpression.time(text, now: Self.now).map { TimeExpression.text($0) }
+    }
 
     @Test(arguments: [
         ("2026-02-28", "2026-02-28T00:00:00.000Z"), ("2024-02-29", "2024-02-29T00:00:00.000Z"),
@@ -17,7 +19,8 @@ import Testing
     @Test(arguments: [
         "2026-02-29", "2026-02-31", "2100-02-29", "2026-04-31", "2026-11-31", "2026-00-10", "2026-13-01", "2026-01-00",
         "2026-01-32",
-        "2026-01-01T24:00", "2026-01-01T10:60", "2026-01-01T10:00+24:00", "2026-01-01T10:00+01:60", "2026-01-01T10:00:00.123½",
+        "2026-01-01T24:00", "2026-01-01T10:60", "2026-01-01T10:00+24:00", "2026-01-01T10:00+01:60",
+        "2026-01-01T10:00:00.123½",
     ])
     func `a date or time that does not exist is invalid`(text: String) { #expect(time(text) == nil) }
 }

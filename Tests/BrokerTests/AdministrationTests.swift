@@ -94,7 +94,9 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             let entry = try #require(try configuration(client, connections, "", nil).configs.first?.name)
             let other = try Peer(port: broker.port)
             #expect(try other.configure(connections, "", entry, "x") == .invalidRequest)
-            #expect(try other.configure(connections, "", entry.replacing("connection", with: "tcp/ip/net"), nil) == .invalidRequest)
+            #expect(
+                try other.configure(connections, "", entry.replacing("connection", with: "tcp/ip/net"), nil)
+                    == .invalidRequest)
             #expect(try other.configure(connections, "2", entry, nil) == .invalidRequest)
             #expect(try configuration(client, connections, "", nil).configs.count == 2)
             #expect(try other.configure(connections, "", entry, nil) == .none)
@@ -130,8 +132,8 @@ private func producerId(_ peer: Peer) throws -> Int64 {
     }
 
     @Test func `deleted records stay deleted after a crash`() throws {
-        try withFolder { folder in
-            let first = try TestBroker(folder: folder)
+        try withDirectory { directory in
+            let first = try TestBroker(directory: directory)
             let peer = try Peer(port: first.port)
             try peer.create("t")
             for _ in 0..<4 { _ = try peer.produce(batch(count: 5), to: "t") }
@@ -142,14 +144,14 @@ private func producerId(_ peer: Peer) throws -> Int64 {
             #expect(try peer.fetch("t", from: 6).responses[0].partitions[0].errorCode == .offsetOutOfRange)
             #expect(try peer.records("t", from: 7).count == 3 + 10)
             first.kill()
-            let afterCrash = try TestBroker.copy(folder)
-            let second = try TestBroker(folder: afterCrash)
+            let afterCrash = try TestBroker.copy(directory)
+            let second = try TestBroker(directory: afterCrash)
             let again = try Peer(port: second.port)
             #expect(try again.offset(of: -2, in: "t").offset == 7)
             #expect(try again.offset(of: -1, in: "t").offset == 20)
             #expect(try deleteRecords(again, "t", -1).lowWatermark == 20)
             try second.stop()
-            let third = try TestBroker(folder: try TestBroker.copy(afterCrash))
+            let third = try TestBroker(directory: try TestBroker.copy(afterCrash))
             #expect(try Peer(port: third.port).offset(of: -2, in: "t").offset == 20)
             try third.stop()
         }
@@ -166,17 +168,17 @@ private func producerId(_ peer: Peer) throws -> Int64 {
     }
 
     @Test func `producer ids are unique, also after a crash`() throws {
-        try withFolder { folder in
+        try withDirectory { directory in
             var seen: Set<Int64> = []
-            var folder = folder
+            var directory = directory
             for _ in 0..<3 {
-                let broker = try TestBroker(folder: folder)
+                let broker = try TestBroker(directory: directory)
                 for _ in 0..<4 {
                     let peer = try Peer(port: broker.port)
                     for _ in 0..<3 { #expect(seen.insert(try producerId(peer)).inserted) }
                 }
                 broker.kill()
-                folder = try TestBroker.copy(folder)
+                directory = try TestBroker.copy(directory)
             }
             #expect(seen.count == 36)
         }
@@ -212,7 +214,9 @@ private func producerId(_ peer: Peer) throws -> Int64 {
                     $0.cursor = cursor
                 }
                 let response = try peer.call(request, version: 0)
-                for topic in response.topics { seen += topic.partitions.map { "\(topic.name ?? "")\($0.partitionIndex)" } }
+                for topic in response.topics {
+                    seen += topic.partitions.map { "\(topic.name ?? "")\($0.partitionIndex)" }
+                }
                 cursor = response.nextCursor.map { next in
                     DescribeTopicPartitionsRequest.Cursor {
                         $0.topicName = next.topicName
@@ -259,7 +263,8 @@ private func producerId(_ peer: Peer) throws -> Int64 {
         var count = 0
         try withBroker { broker in
             let ground = try Groundwork(broker, topics)
-            for frame in try Golden.frames() where frame.isRequest && frame.key == ApiKey.describeClientQuotas.rawValue {
+            for frame in try Golden.frames() where frame.isRequest && frame.key == ApiKey.describeClientQuotas.rawValue
+            {
                 let exchange = try Exchange(single: frame)
                 let there = try exchange.response(DescribeClientQuotasResponse.self)
                 guard let entries = there.entries else { continue }

@@ -12,16 +12,16 @@ import Testing
 import WireProtocol
 
 @Suite struct BootstrapTests {
-    private static func settings(_ folder: String, _ port: UInt16) -> [String: String] {
+    private static func settings(_ directory: String, _ port: UInt16) -> [String: String] {
         [
-            "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:\(port)", "log.dirs": folder,
+            "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:\(port)", "log.dirs": directory,
             "controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@127.0.0.1:\(port)",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
         ]
     }
 
-    private static func level(_ folder: String, _ port: UInt16) throws -> Int16? {
-        let broker = try TestBroker(folder: folder, settings(folder, port))
+    private static func level(_ directory: String, _ port: UInt16) throws -> Int16? {
+        let broker = try TestBroker(directory: directory, settings(directory, port))
         let software = ApiVersionsRequest {
             $0.clientSoftwareName = "test"
             $0.clientSoftwareVersion = "1"
@@ -32,20 +32,20 @@ import WireProtocol
     }
 
     /// Formats a directory at level 20, then changes its files by `change`.
-    private func begin(_ change: (_ checkpoint: String, _ folder: String) throws -> Void) throws -> Int16? {
+    private func begin(_ change: (_ checkpoint: String, _ directory: String) throws -> Void) throws -> Int16? {
         var level: Int16?
-        try withFolder { folder in
+        try withDirectory { directory in
             let port = try Peer.freePort()
-            let values = Self.settings(folder, port).sorted { $0.key < $1.key }.map {
+            let values = Self.settings(directory, port).sorted { $0.key < $1.key }.map {
                 ConfiguredValue(key: $0.key, value: $0.value, origin: .flag)
             }
             let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
             _ = try Storage.format(
-                real.environment, try NodeConfiguration(values), clusterId: "5L6g3nShT-eMCtK--X86sw",
+                real.environment, node: try NodeConfiguration(values), clusterId: "5L6g3nShT-eMCtK--X86sw",
                 formation: FormatOptions(voters: .none, levels: ["metadata.version": 20]), ignoresFormatted: false)
-            try change(folder + "/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", folder)
+            try change(directory + "/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", directory)
             // The lock of the first broker lasts as long as the test process.
-            level = try Self.level(try TestBroker.copy(folder), port)
+            level = try Self.level(try TestBroker.copy(directory), port)
         }
         return level
     }
@@ -56,8 +56,8 @@ import WireProtocol
 
     @Test func `begins at the level in the bootstrap file of Kafka's earlier releases`() throws {
         #expect(
-            try begin { checkpoint, folder in
-                try FileManager.default.moveItem(atPath: checkpoint, toPath: folder + "/bootstrap.checkpoint")
+            try begin { checkpoint, directory in
+                try FileManager.default.moveItem(atPath: checkpoint, toPath: directory + "/bootstrap.checkpoint")
             } == 20)
     }
 
@@ -81,7 +81,8 @@ import WireProtocol
         let expected = Dictionary(uniqueKeysWithValues: others.map { ("\($0.key).version", $0.value) })
         #expect(Dictionary(uniqueKeysWithValues: levels) == expected.merging(["metadata.version": metadata]) { $1 })
         // What somebody asks for counts, if the release has it.
-        let asked = FormatOptions(voters: .none, levels: ["metadata.version": metadata, "eligible.leader.replicas.version": 1])
+        let asked = FormatOptions(
+            voters: .none, levels: ["metadata.version": metadata, "eligible.leader.replicas.version": 1])
         if metadata >= 23 {
             #expect(throws: Never.self) { try asked.records() }
         } else {

@@ -13,7 +13,8 @@ import WireProtocol
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
     ]
     private static let keys: Set<ApiKey> = [
-        .vote, .beginQuorumEpoch, .endQuorumEpoch, .fetchSnapshot, .describeQuorum, .brokerRegistration, .brokerHeartbeat,
+        .vote, .beginQuorumEpoch, .endQuorumEpoch, .fetchSnapshot, .describeQuorum, .brokerRegistration,
+        .brokerHeartbeat,
         .controllerRegistration, .allocateProducerIds, .assignReplicasToDirs, .addRaftVoter, .removeRaftVoter,
         .updateRaftVoter, .unregisterBroker, .envelope, .fetch,
     ]

@@ -29,8 +29,10 @@ import WireProtocol
 
     @Test(
         arguments: [
-            ("32-DescribeConfigs-v2-%-05.bin", 2), ("32-DescribeConfigs-v4-%-01.bin", 4), ("32-DescribeConfigs-v4-%-02.bin", 4),
-            ("32-DescribeConfigs-v1-%-05.bin", 1), ("32-DescribeConfigs-v3-%-03.bin", 3), ("32-DescribeConfigs-v4-%-05.bin", 4),
+            ("32-DescribeConfigs-v2-%-05.bin", 2), ("32-DescribeConfigs-v4-%-01.bin", 4),
+            ("32-DescribeConfigs-v4-%-02.bin", 4),
+            ("32-DescribeConfigs-v1-%-05.bin", 1), ("32-DescribeConfigs-v3-%-03.bin", 3),
+            ("32-DescribeConfigs-v4-%-05.bin", 4),
             ("32-DescribeConfigs-v3-%-05.bin", 3),
         ] as [(String, Int16)])
     func `are Kafka's, entry for entry`(file: String, version: Int16) throws {

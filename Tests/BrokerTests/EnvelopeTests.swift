@@ -39,7 +39,8 @@ import WireProtocol
     }
 
     @Test func `a request that an older controller does not know fails with the reason`() {
-        let quota = AlterClientQuotasRequest { $0.entries = [AlterClientQuotasRequest.EntryData()] }.unsupportedResponse("why")
+        let quota = AlterClientQuotasRequest { $0.entries = [AlterClientQuotasRequest.EntryData()] }
+            .unsupportedResponse("why")
         #expect(quota.entries.map(\.errorCode) == [.unsupportedVersion] && quota.entries.map(\.errorMessage) == ["why"])
         let deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion { $0.name = "alice" }
         let user = AlterUserScramCredentialsRequest { $0.deletions = [deletion] }.unsupportedResponse("why")

@@ -1,5 +1,5 @@
-// Starts this broker on a log directory that Apache Kafka wrote, and compares the descriptions of the cluster with those of
-// Kafka.
+// Starts this broker on a log directory that Apache Kafka wrote, and compares the descriptions of the cluster with
+// those of Kafka.
 
 import Broker
 import Bytes
@@ -66,15 +66,19 @@ import WireProtocol
     }
 
     /// Resource types, and the source of values that are set for the resource itself.
-    private static let (topic, broker, clientMetrics, group) = (Int8(2), Int8(4), Int8(16), Int8(32))
+    private static let topic = Int8(2)
+    private static let broker = Int8(4)
+    private static let clientMetrics = Int8(16)
+    private static let group = Int8(32)
     private static let own: [Int8: Set<Int8>] = [topic: [1], broker: [2, 3], clientMetrics: [7], group: [8]]
 
     @Test(arguments: ["", "-crashed"])
     func `a folder of Kafka is described as Kafka described it`(_ suffix: String) throws {
-        let expected = try JSONDecoder().decode(Expected.self, from: Data(try Golden.bytes("expected-admin\(suffix).json")))
-        try withGoldenFolder("data\(suffix.isEmpty ? "-clean" : suffix)") { folder in
+        let expected = try JSONDecoder().decode(
+            Expected.self, from: Data(try Golden.bytes("expected-admin\(suffix).json")))
+        try withGoldenDirectory("data\(suffix.isEmpty ? "-clean" : suffix)") { directory in
             let broker = try TestBroker(
-                folder: folder,
+                directory: directory,
                 [
                     "node.id": "1", "log.retention.ms": "-1", "log.cleaner.enable": "false",
                     "offsets.retention.minutes": "10000000", "producer.id.expiration.ms": "2147483647",
@@ -141,7 +145,8 @@ import WireProtocol
                     }
                 ]
             }
-            // The timeouts of the open transactions are over by now, so that their coordinators abort them at the start.
+            // The timeouts of the open transactions are over by now, so that their coordinators abort them at the
+            // start.
             let found = try peer.whenLoaded {
                 let found = try peer.call(request, version: 0).topics[0].partitions
                 let isOpen = found.contains { $0.activeProducers.contains { $0.currentTxnStartOffset >= 0 } }
@@ -151,7 +156,8 @@ import WireProtocol
                 let aborted = Set(known.activeProducers.filter { $0.currentTxnStartOffset >= 0 }.map(\.producerId))
                 func text(_ producer: DescribeProducersResponse.ProducerState) -> String {
                     guard !aborted.contains(producer.producerId) else { return "\(producer.producerId) aborted" }
-                    return "\(producer.producerId) \(producer.producerEpoch) \(producer.lastSequence) \(producer.lastTimestamp)"
+                    return
+                        "\(producer.producerId) \(producer.producerEpoch) \(producer.lastSequence) \(producer.lastTimestamp)"
                         + " \(producer.coordinatorEpoch) \(producer.currentTxnStartOffset)"
                 }
                 let here = partition.activeProducers.filter { $0.lastTimestamp > oldest }.map(text)
@@ -174,7 +180,8 @@ import WireProtocol
     private static func checkGroups(_ peer: Peer, _ expected: Expected) throws {
         for group in expected.describeGroups {
             let found = try peer.describeGroup(group.groupId)
-            #expect(found.groupState == group.groupState && found.protocolType == group.protocolType, "\(group.groupId)")
+            #expect(
+                found.groupState == group.groupState && found.protocolType == group.protocolType, "\(group.groupId)")
             #expect(found.protocolData == group.protocolData, "\(group.groupId)")
             #expect(found.members.map(\.memberId) == group.members.map(\.memberId), "\(group.groupId)")
             #expect(found.members.map(\.groupInstanceId) == group.members.map(\.groupInstanceId), "\(group.groupId)")

@@ -63,7 +63,9 @@ import WireProtocol
         }
     }
 
-    @Test func `a consumer ahead of a follower waits there, and a new leader does not know the latest offset yet`() throws {
+    @Test func `a consumer ahead of a follower waits there, and a new leader does not know the latest offset yet`()
+        throws
+    {
         try withBroker(Peer.controllerSettings) { broker in
             let controller = try Peer(port: broker.ports[0])
             let epoch = try controller.register(9).brokerEpoch
@@ -93,7 +95,12 @@ import WireProtocol
         let id = Uuid(high: 1, low: 2)
         let request = DeleteTopicsRequest {
             $0.topicNames = ["old"]
-            $0.topics = [.init { ($0.name, $0.topicId) = (nil, id) }, .init { $0.name = "new" }]
+            $0.topics = [
+                .init {
+                    $0.name = nil
+                    $0.topicId = id
+                }, .init { $0.name = "new" },
+            ]
         }
         let results = request.errorResponse(.notController).responses
         #expect(results.map(\.name) == ["old", nil, "new"] && results.map(\.topicId) == [.zero, id, .zero])
@@ -107,9 +114,21 @@ import WireProtocol
             #expect(try !controller.beat(9, epoch: epoch).isFenced)
             let peer = try Peer(port: broker.ports[1])
             _ = try peer.create("__consumer_offsets", on: [9])
-            let topics = [OffsetFetchRequest.OffsetFetchRequestTopics { ($0.name, $0.partitionIndexes) = ("t", [0]) }]
+            let topics = [
+                OffsetFetchRequest.OffsetFetchRequestTopics {
+                    $0.name = "t"
+                    $0.partitionIndexes = [0]
+                }
+            ]
             for (version, ofPartition) in [(8, ErrorCode.notCoordinator), (9, .unstableOffsetCommit)] {
-                let request = OffsetFetchRequest { $0.groups = [.init { ($0.groupId, $0.topics) = ("g", topics) }] }
+                let request = OffsetFetchRequest {
+                    $0.groups = [
+                        .init {
+                            $0.groupId = "g"
+                            $0.topics = topics
+                        }
+                    ]
+                }
                 let group = try peer.call(request, version: Int16(version)).groups[0]
                 #expect(group.errorCode == .notCoordinator)
                 #expect(group.topics.flatMap(\.partitions).map(\.errorCode) == [ofPartition], "version \(version)")

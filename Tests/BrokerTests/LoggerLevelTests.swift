@@ -61,10 +61,13 @@ import WireProtocol
             }
             try sendNonsense()
             #expect(broker.log.holding("impossible length").isEmpty)
-            #expect(try Self.change(peer, [Self.resource(8, "1", "connection", nil, operation: 1)])[0].errorCode == .none)
+            #expect(
+                try Self.change(peer, [Self.resource(8, "1", "connection", nil, operation: 1)])[0].errorCode == .none)
             try sendNonsense()
             #expect(broker.log.holding("impossible length").count == 1)
-            #expect(try Self.change(peer, [Self.resource(8, "1", "root", "WARN")], validateOnly: true)[0].errorCode == .none)
+            #expect(
+                try Self.change(peer, [Self.resource(8, "1", "root", "WARN")], validateOnly: true)[0].errorCode == .none
+            )
             #expect(try Self.levels(peer)["connection"] == "INFO")
             #expect(try Self.change(peer, [Self.resource(8, "1", "root", "WARN")])[0].errorCode == .none)
             #expect(try Set(Self.levels(peer).values) == ["WARN"])
@@ -76,8 +79,10 @@ import WireProtocol
             let peer = try Peer(port: broker.port)
             let wrong: [(IncrementalAlterConfigsRequest.AlterConfigsResource, ErrorCode)] = [
                 (Self.resource(8, "1", "kafka.server", "INFO"), .invalidConfig),
-                (Self.resource(8, "1", "log", "LOUD"), .invalidConfig), (Self.resource(8, "2", "log", "INFO"), .invalidRequest),
-                (Self.resource(8, "", "log", "INFO"), .invalidRequest), (Self.resource(8, "1", "log", nil), .invalidRequest),
+                (Self.resource(8, "1", "log", "LOUD"), .invalidConfig),
+                (Self.resource(8, "2", "log", "INFO"), .invalidRequest),
+                (Self.resource(8, "", "log", "INFO"), .invalidRequest),
+                (Self.resource(8, "1", "log", nil), .invalidRequest),
                 (Self.resource(8, "1", "root", nil, operation: 1), .invalidRequest),
                 (Self.resource(8, "1", "log", "INFO", operation: 2), .invalidRequest),
             ]
@@ -113,7 +118,9 @@ import WireProtocol
         while let file = files?.nextObject() as? URL {
             guard file.pathExtension == "swift" else { continue }
             let text = try String(contentsOf: file, encoding: .utf8)
-            for match in text.matches(of: /ogger\.(?:info|warning|error)\(\s*"([^"]+)"/) { found.insert(String(match.1)) }
+            for match in text.matches(of: /ogger\.(?:info|warning|error)\(\s*"([^"]+)"/) {
+                found.insert(String(match.1))
+            }
         }
         #expect(found.count > 5 && found.subtracting(Logger.components) == [])
     }

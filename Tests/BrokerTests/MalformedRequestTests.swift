@@ -1,5 +1,5 @@
-// Malformed requests: truncated, with impossible lengths, versions and arrays, wrong checksums, or random bytes. The broker
-// must respond to what it can decode, close the connection for anything else, and serve other clients meanwhile.
+// Malformed requests: truncated, with impossible lengths, versions and arrays, wrong checksums, or random bytes. The
+// broker must respond to what it can decode, close the connection for anything else, and serve other clients meanwhile.
 // `Tests/Compatibility/test_malformed.py` checks the memory of the process.
 
 import Basics
@@ -39,7 +39,8 @@ private enum Owed: Equatable {
         .createTopics: [.none, .invalidRequest], .createPartitions: [.none, .unknownTopicOrPartition],
         .alterConfigs: [.unknownTopicOrPartition, .invalidConfig], .electLeaders: [.none, .unknownTopicOrPartition],
         .incrementalAlterConfigs: [.none, .unknownTopicOrPartition, .invalidConfig, .invalidRequest],
-        .describeConfigs: [.none, .unknownTopicOrPartition, .invalidRequest], .listConfigResources: [.none, .unsupportedVersion],
+        .describeConfigs: [.none, .unknownTopicOrPartition, .invalidRequest],
+        .listConfigResources: [.none, .unsupportedVersion],
         .alterReplicaLogDirs: [.logDirNotFound], .describeLogDirs: [.none], .apiVersions: [.none],
         .initProducerId: [.none, .invalidRequest], .offsetCommit: [.unknownTopicId],
         .offsetFetch: [.notCoordinator, .unstableOffsetCommit],
@@ -47,25 +48,31 @@ private enum Owed: Equatable {
         .heartbeat: [.notCoordinator], .leaveGroup: [.notCoordinator], .deleteGroups: [.notCoordinator],
         .describeGroups: [.notCoordinator], .listGroups: [.none], .consumerGroupDescribe: [.notCoordinator],
         .describeProducers: [.unknownTopicOrPartition],
-        .addPartitionsToTxn: [.none, .unknownTopicOrPartition, .invalidRequest, .notCoordinator, .operationNotAttempted],
+        .addPartitionsToTxn: [
+            .none, .unknownTopicOrPartition, .invalidRequest, .notCoordinator, .operationNotAttempted,
+        ],
         .addOffsetsToTxn: [.coordinatorNotAvailable, .invalidRequest], .endTxn: [.notCoordinator, .invalidRequest],
-        .txnOffsetCommit: [.unknownTopicOrPartition, .unknownTopicId], .writeTxnMarkers: [.none, .unknownTopicOrPartition],
+        .txnOffsetCommit: [.unknownTopicOrPartition, .unknownTopicId],
+        .writeTxnMarkers: [.none, .unknownTopicOrPartition],
         .listTransactions: [.none, .invalidRegularExpression], .describeTransactions: [.notCoordinator],
         .consumerGroupHeartbeat: [.notCoordinator], .unregisterBroker: [.brokerIdNotRegistered],
         .unregisterController: [.controllerIdNotRegistered], .addRaftVoter: [.inconsistentClusterId],
         .removeRaftVoter: [.inconsistentClusterId, .voterNotFound],
         .findCoordinator: [.none, .coordinatorNotAvailable, .invalidRequest, .unsupportedVersion],
         .alterPartitionReassignments: [.none, .unknownTopicOrPartition],
-        .listPartitionReassignments: [.none, .unknownTopicOrPartition], .updateFeatures: [.none, .invalidUpdateVersion],
+        .listPartitionReassignments: [.none, .unknownTopicOrPartition],
+        .updateFeatures: [.none, .invalidUpdateVersion],
         .describeTopicPartitions: [.none, .unknownTopicOrPartition, .invalidTopicException, .invalidRequest],
         .describeQuorum: [.none, .unknownTopicOrPartition],
         .describeCluster: [.none, .mismatchedEndpointType, .unsupportedEndpointType],
         .saslHandshake: [.illegalSaslState], .saslAuthenticate: [.illegalSaslState],
         .describeUserScramCredentials: [.none, .resourceNotFound],
         .alterUserScramCredentials: [.none, .unacceptableCredential, .unsupportedSaslMechanism, .resourceNotFound],
-        .describeClientQuotas: [.none, .invalidRequest, .unsupportedVersion], .alterClientQuotas: [.none, .invalidRequest],
+        .describeClientQuotas: [.none, .invalidRequest, .unsupportedVersion],
+        .alterClientQuotas: [.none, .invalidRequest],
         .describeAcls: [.securityDisabled], .createAcls: [.securityDisabled], .deleteAcls: [.securityDisabled],
-        .createDelegationToken: [.delegationTokenRequestNotAllowed], .renewDelegationToken: [.delegationTokenRequestNotAllowed],
+        .createDelegationToken: [.delegationTokenRequestNotAllowed],
+        .renewDelegationToken: [.delegationTokenRequestNotAllowed],
         .expireDelegationToken: [.delegationTokenRequestNotAllowed],
         .describeDelegationToken: [.delegationTokenRequestNotAllowed],
         .streamsGroupHeartbeat: [.notCoordinator], .streamsGroupDescribe: [.notCoordinator],
@@ -300,7 +307,8 @@ private struct Malformed {
                 corpus.append(.byChance("\(size) bare bytes of noise", noise, endsSending: true))
             }
         }
-        for line in ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\u{16}\u{3}\u{1}\u{2}\u{0}\u{1}\u{0}\u{1}", "SSH-2.0-x\r\n"] {
+        for line in ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\u{16}\u{3}\u{1}\u{2}\u{0}\u{1}\u{0}\u{1}", "SSH-2.0-x\r\n"]
+        {
             corpus.append(Malformed(what: "another protocol", bytes: Array(line.utf8), endsSending: true))
         }
         return corpus

@@ -1,4 +1,5 @@
-// Requests with many names. Each must take time in proportion to their number: the other clients of the event loop wait meanwhile.
+// Requests with many names. Each must take time in proportion to their number: the other clients of the event loop wait
+// meanwhile.
 
 import Basics
 import Broker

@@ -7,7 +7,9 @@ import WireProtocol
 @Suite struct MixedReleaseTests {
     /// What the last release before `martlet.version` announces, as far as it matters here.
     private static let older = ApiVersionsResponse(serving: [.produce, .fetch, .apiVersions])
-    private static let kafka = ApiVersionsResponse(serving: [.produce, .fetch, .apiVersions, .writeTxnMarkers, .alterClientQuotas])
+    private static let kafka = ApiVersionsResponse(serving: [
+        .produce, .fetch, .apiVersions, .writeTxnMarkers, .alterClientQuotas,
+    ])
 
     private func coordinator(_ peer: Peer) throws -> FindCoordinatorResponse.Coordinator {
         let request = FindCoordinatorRequest {
@@ -66,7 +68,9 @@ import WireProtocol
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
             #expect(broker.log.holding("does not offer a feature yet").count == 9)
             #expect(
-                try peer.metric("martlet_feature_waiting", of: 1).contains { $0.contains("transactions") && $0.contains("node 9") })
+                try peer.metric("martlet_feature_waiting", of: 1).contains {
+                    $0.contains("transactions") && $0.contains("node 9")
+                })
 
             // The node is upgraded.
             try broker.registerOthers([9], port: node.port, martletVersion: 4)
@@ -85,14 +89,27 @@ import WireProtocol
             let peer = try Peer(port: broker.clientPort)
             func create(_ name: String, replicas: Int16) throws -> CreateTopicsResponse.CreatableTopicResult {
                 var topic = CreateTopicsRequest.CreatableTopic {
-                    ($0.name, $0.numPartitions, $0.replicationFactor) = (name, -1, replicas)
+                    $0.name = name
+                    $0.numPartitions = -1
+                    $0.replicationFactor = replicas
                 }
-                topic.configs = [CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = ("martlet.queue", "true") }]
+                topic.configs = [
+                    CreateTopicsRequest.CreatableTopicConfig {
+                        $0.name = "martlet.queue"
+                        $0.value = "true"
+                    }
+                ]
                 return try #require(
-                    try peer.call(CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (30_000, [topic]) }, version: 5).topics.first)
+                    try peer.call(
+                        CreateTopicsRequest {
+                            $0.timeoutMs = 30_000
+                            $0.topics = [topic]
+                        }, version: 5
+                    ).topics.first)
             }
             #expect(
-                try create("two", replicas: 2).errorMessage?.hasPrefix("Broker 9 runs Apache Kafka or an older release") == true)
+                try create("two", replicas: 2).errorMessage?.hasPrefix("Broker 9 runs Apache Kafka or an older release")
+                    == true)
             for name in ["a", "b", "c", "d", "e", "f"] { #expect(try create(name, replicas: 1).errorCode == .none) }
         }
     }
@@ -103,12 +120,24 @@ import WireProtocol
             try broker.registerOthers([9], port: node.port, martletVersion: isKafka ? nil : 2)
             let peer = try Peer(port: broker.clientPort)
             let end = isKafka ? "until node 9 of Apache Kafka is replaced" : "until node 9 is upgraded"
-            let report = DescribeConfigsRequest { $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }] }
+            let report = DescribeConfigsRequest {
+                $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }]
+            }
             _ = try eventually("the report names node 9") {
                 try peer.call(report, version: 4).results.first?.configs.first { $0.value?.hasSuffix(end) ?? false }
             }
-            let on = IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = ("martlet.balance", "on") }
-            let request = IncrementalAlterConfigsRequest { $0.resources = [.init { ($0.resourceType, $0.configs) = (4, [on]) }] }
+            let on = IncrementalAlterConfigsRequest.AlterableConfig {
+                $0.name = "martlet.balance"
+                $0.value = "on"
+            }
+            let request = IncrementalAlterConfigsRequest {
+                $0.resources = [
+                    .init {
+                        $0.resourceType = 4
+                        $0.configs = [on]
+                    }
+                ]
+            }
             let refused = try #require(try peer.call(request, version: 1).responses.first)
             #expect(refused.errorCode == .invalidConfig && refused.errorMessage?.contains("must be off \(end)") == true)
         }
@@ -127,7 +156,10 @@ import WireProtocol
             #expect(found.errorCode == .none)
             #expect(try peer.beginProducer("tx").errorCode == .none)
             let waiting = broker.log.holding("does not offer a feature yet")
-            #expect(waiting.allSatisfy { ["delayed records", "object storage", "martlet.balance"].contains(where: $0.contains) })
+            #expect(
+                waiting.allSatisfy {
+                    ["delayed records", "object storage", "martlet.balance"].contains(where: $0.contains)
+                })
         }
     }
 }

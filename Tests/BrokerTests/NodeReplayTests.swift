@@ -1,5 +1,5 @@
-// Replays recorded conversations between the nodes of a real cluster with this node: a broker registers, leaders change in-sync
-// sets, a controller joins the quorum, and another controller leads for a time.
+// Replays recorded conversations between the nodes of a real cluster with this node: a broker registers, leaders change
+// in-sync sets, a controller joins the quorum, and another controller leads for a time.
 //
 // The conversations depend on each other, so they keep the recorded order.
 
@@ -15,15 +15,16 @@ import WireProtocol
         "controller.listener.names": "CONTROLLER", "broker.rack": "r1",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
         "broker.session.timeout.ms": "600000",
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
         // The nodes that the test plays send heartbeats irregularly.
         "controller.quorum.fetch.timeout.ms": "600000", "metadata.log.max.record.bytes.between.snapshots": "1",
     ]
 
     @Test func `recorded conversations of nodes get the responses of Kafka`() throws {
         let turns = try Golden.turns()
-        try withFolder { folder in
-            let broker = try TestBroker(folder: folder, Self.settings)
+        try withDirectory { directory in
+            let broker = try TestBroker(directory: directory, Self.settings)
             defer { broker.kill() }
             let replay = try NodeReplay(broker, turns)
             try Self.holdBrokers(replay)
@@ -35,8 +36,8 @@ import WireProtocol
         }
     }
 
-    /// Single requests to a controller that were written by hand: older versions, and most errors. Those to an inactive controller
-    /// are sent while another one is active.
+    /// Single requests to a controller that were written by hand: older versions, and most errors. Those to an inactive
+    /// controller are sent while another one is active.
     @Test func `single recorded requests to controllers get the responses of Kafka`() throws {
         let turns = try Golden.turns()
         let frames = try Golden.frames().filter {
@@ -45,8 +46,8 @@ import WireProtocol
         var summary = ReplaySummary()
         /// Replays some of the requests on a new node.
         func hold(_ chosen: [Golden.Frame], isLed: Bool) throws {
-            try withFolder { folder in
-                let broker = try TestBroker(folder: folder, Self.settings)
+            try withDirectory { directory in
+                let broker = try TestBroker(directory: directory, Self.settings)
                 defer { broker.kill() }
                 let replay = try NodeReplay(broker, turns, summary)
                 try broker.registerOthers([2, 3, 4])

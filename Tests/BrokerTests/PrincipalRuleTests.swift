@@ -5,7 +5,8 @@ import Testing
 @Suite struct PrincipalRuleTests {
     @Test func `the first rule whose expression matches the whole name makes the user`() throws {
         let rules = try PrincipalRules(
-            "RULE:^CN=(.*?),OU=Staff.*$/$1/L,RULE:^CN=(.*?),OU=(.*?),O=(.*?)$/$1@$2/U \n RULE:^uid=([^,]+)$/$1/,DEFAULT")
+            "RULE:^CN=(.*?),OU=Staff.*$/$1/L,RULE:^CN=(.*?),OU=(.*?),O=(.*?)$/$1@$2/U \n RULE:^uid=([^,]+)$/$1/,DEFAULT"
+        )
         #expect(try rules.user(for: "CN=Ann,OU=Staff,O=X") == "ann")
         #expect(try rules.user(for: "CN=Ann,OU=Lab,O=X") == "ANN@LAB")
         #expect(try rules.user(for: "uid=Ann") == "Ann")
@@ -24,7 +25,8 @@ import Testing
     }
 
     @Test(arguments: [
-        "", " , ", "default", "DEFAULT/L", "RULE:a/b", "rule:a/b/", "RULE:a/b/L/U", "RULE:a/b/l", "RULE:(/b/", "RULE:a/$1/",
+        "", " , ", "default", "DEFAULT/L", "RULE:a/b", "rule:a/b/", "RULE:a/b/L/U", "RULE:a/b/l", "RULE:(/b/",
+        "RULE:a/$1/",
         "RULE:a/$/",
         "RULE:[a-z&&[^b]]/b/", "RULE:[a[b]]/b/", "DEFAULT DEFAULT",
     ])

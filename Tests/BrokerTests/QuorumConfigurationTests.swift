@@ -9,7 +9,8 @@ import Testing
 @Suite struct QuorumConfigurationTests {
     private func endpoints(_ host: String, _ settings: (String, String)...) throws -> [Voter.Endpoint] {
         let given = [
-            ("listeners", "PLAINTEXT://\(host):9092,CONTROLLER://\(host):9093"), ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "PLAINTEXT://\(host):9092,CONTROLLER://\(host):9093"),
+            ("controller.listener.names", "CONTROLLER"),
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"), ("log.dirs", "/data"),
         ]
         return try NodeConfiguration((given + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) })

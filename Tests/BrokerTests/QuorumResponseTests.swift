@@ -114,7 +114,8 @@ import WireProtocol
                 }
                 return try peer.call(request, version: 0)
             }
-            let (old, new) = (try update(quorum.leaderEpoch - 1), try update(quorum.leaderEpoch + 1))
+            let old = try update(quorum.leaderEpoch - 1)
+            let new = try update(quorum.leaderEpoch + 1)
             #expect(old.errorCode == .fencedLeaderEpoch && new.errorCode == .unknownLeaderEpoch)
             #expect(try update(quorum.leaderEpoch, levels: 0...0).errorCode == .invalidRequest)
             let done = try update(quorum.leaderEpoch)
@@ -126,8 +127,8 @@ import WireProtocol
     }
 
     @Test func `a voter is added only if it responds at its endpoint`() throws {
-        try withFolder { folder in
-            let broker = try TestBroker(folder: folder, Self.settings)
+        try withDirectory { directory in
+            let broker = try TestBroker(directory: directory, Self.settings)
             defer { broker.kill() }
             let peer = try Peer(port: broker.port)
             func add(_ port: UInt16) throws -> ErrorCode {

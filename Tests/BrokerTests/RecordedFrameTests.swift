@@ -1,5 +1,5 @@
-// Sends every recorded request of a real cluster to this broker: it must respond in the same version, or close the connection
-// where Kafka does.
+// Sends every recorded request of a real cluster to this broker: it must respond in the same version, or close the
+// connection where Kafka does.
 
 import Broker
 import Bytes
@@ -9,8 +9,8 @@ import Testing
 import WireProtocol
 
 @Suite struct RecordedFrameTests {
-    /// Kafka does not respond to some requests and keeps the connection open (a produce with null records, a second ApiVersions
-    /// with SASL). This broker responds to them, so that no client waits without end.
+    /// Kafka does not respond to some requests and keeps the connection open (a produce with null records, a second
+    /// ApiVersions with SASL). This broker responds to them, so that no client waits without end.
     @Test func `responds to every recorded request of a served API`() throws {
         try withBroker(["broker.rack": "r1"]) { broker in
             let witness = try Peer(port: broker.port)

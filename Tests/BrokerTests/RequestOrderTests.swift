@@ -92,7 +92,8 @@ import WireProtocol
         }
     }
 
-    /// The first batches wait until the coordinator knows of the transaction. Clients end a transaction whose next batch is out of order.
+    /// The first batches wait until the coordinator knows of the transaction. Clients end a transaction whose next
+    /// batch is out of order.
     @Test func `batches of a transaction are appended in the order in which they were sent`() throws {
         let settings = ["transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1"]
         try withBroker(settings) { broker in
@@ -104,7 +105,9 @@ import WireProtocol
                 for sequence in Int32(0)..<30 {
                     let records = try batch(count: 1) {
                         $0.isTransactional = true
-                        ($0.producerId, $0.producerEpoch, $0.baseSequence) = (producer.id, producer.epoch, sequence)
+                        $0.producerId = producer.id
+                        $0.producerEpoch = producer.epoch
+                        $0.baseSequence = sequence
                     }
                     var request = Peer.production(records, to: "t")
                     request.transactionalId = "id"
@@ -131,7 +134,8 @@ import WireProtocol
             let peer = try Peer(port: broker.ports[1])
             _ = try peer.create("followed", on: [1, 9])
             _ = try peer.create("alone", on: [1])
-            // Broker 9 never fetches, so the first produce waits until that broker leaves the ISR, or until its timeout.
+            // Broker 9 never fetches, so the first produce waits until that broker leaves the ISR, or until its
+            // timeout.
             var blocked = Peer.production(try batch(), to: "followed")
             blocked.timeoutMs = 100
             peer.send(blocked, version: 9)

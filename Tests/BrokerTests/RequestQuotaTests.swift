@@ -7,7 +7,9 @@ import WireProtocol
 
 @Suite struct RequestQuotaTests {
     @Test func `requests of other brokers count for no quota`() throws {
-        let settings = ["quota.window.num": "2", "quota.window.size.seconds": "1", "transaction.state.log.num.partitions": "1"]
+        let settings = [
+            "quota.window.num": "2", "quota.window.size.seconds": "1", "transaction.state.log.num.partitions": "1",
+        ]
         try withBroker(settings) { broker in
             let peer = try Peer(port: broker.port)
             _ = try peer.beginProducer("tx")
@@ -35,7 +37,9 @@ import WireProtocol
             }
             #expect(try throttleTime(MetadataRequest { $0.topics = [] }, 9) > 0)
             let verification = AddPartitionsToTxnRequest {
-                $0.transactions = [AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction { $0.transactionalId = "tx" }]
+                $0.transactions = [
+                    AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction { $0.transactionalId = "tx" }
+                ]
             }
             #expect(try throttleTime(verification, 4) == 0)
             #expect(try throttleTime(MetadataRequest { $0.topics = [] }, 9) > 0)

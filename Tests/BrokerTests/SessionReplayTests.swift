@@ -1,19 +1,22 @@
-// Replays recorded conversations between real clients and a real cluster: sends every request of a served API in order on one
-// connection, and compares the responses. `NodeReplayTests` replays those between nodes.
+// Replays recorded conversations between real clients and a real cluster: sends every request of a served API in order
+// on one connection, and compares the responses. `NodeReplayTests` replays those between nodes.
 
 import Broker
 import Testing
 import WireProtocol
 
 @Suite struct SessionReplayTests {
-    private static let clients: Set<String> = ["java", "confluent-kafka", "kafka-python", "aiokafka", "kcat-librdkafka"]
+    private static let clients: Set<String> = [
+        "java", "confluent-kafka", "kafka-python", "aiokafka", "kcat-librdkafka",
+    ]
 
     private static let settings = [
         "cluster.id": "GoldenClusterAAAAAAAAA", "broker.rack": "r1",
         "log.message.timestamp.after.max.ms": "\(Int64.max)", "offsets.topic.num.partitions": "1",
         "group.initial.rebalance.delay.ms": "0", "group.share.assignment.interval.ms": "0",
         "share.coordinator.state.topic.num.partitions": "1",
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
     ]
 
     @Test func `recorded conversations of clients get the responses of Kafka`() throws {

@@ -23,8 +23,8 @@ import WireProtocol
 
     @Test func `a member that joins while the node stops is sent to another broker`() throws {
         let settings = ["offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "60000"]
-        try withFolder { folder in
-            let broker = try TestBroker(folder: folder, settings)
+        try withDirectory { directory in
+            let broker = try TestBroker(directory: directory, settings)
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             try peer.findCoordinator("g")
@@ -32,8 +32,8 @@ import WireProtocol
                 let response = try peer.call(Peer.join("g"), version: 9)
                 return (response.memberId, response.errorCode)
             }
-            // One write, so that the response to the first request shows that the others have arrived. The member joins when the fetch
-            // has its response, which the stop brings.
+            // One write, so that the response to the first request shows that the others have arrived. The member joins
+            // when the fetch has its response, which the stop brings.
             peer.write(
                 Peer.bytes(ApiVersionsRequest(), version: 0) + Peer.bytes(Self.fetch, version: 11)
                     + Peer.bytes(Peer.join("g", member), version: 9))
@@ -46,8 +46,8 @@ import WireProtocol
 
     @Test func `a fetch that begins while the node stops gets its response at once`() throws {
         let settings = ["offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "60000"]
-        try withFolder { folder in
-            let broker = try TestBroker(folder: folder, settings)
+        try withDirectory { directory in
+            let broker = try TestBroker(directory: directory, settings)
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             try peer.findCoordinator("g")

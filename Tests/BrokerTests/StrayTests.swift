@@ -5,14 +5,18 @@ import Testing
 import WireProtocol
 
 @Suite struct StrayTests {
-    private static func folders(_ path: String) throws -> [String] {
-        try FileManager.default.contentsOfDirectory(atPath: path).filter { $0.hasPrefix("gone-") || $0.hasPrefix("kept-") }.sorted()
+    private static func directories(_ path: String) throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: path).filter {
+            $0.hasPrefix("gone-") || $0.hasPrefix("kept-")
+        }.sorted()
     }
 
     @Test(arguments: [false, true])
-    func `the log of a deleted topic is renamed and kept, and a new topic of its name is empty`(isMadeAgain: Bool) throws {
-        try withFolder { folder in
-            let first = try TestBroker(folder: folder)
+    func `the log of a deleted topic is renamed and kept, and a new topic of its name is empty`(isMadeAgain: Bool)
+        throws
+    {
+        try withDirectory { directory in
+            let first = try TestBroker(directory: directory)
             let writer = try Peer(port: first.port)
             for topic in ["gone", "kept"] {
                 try writer.create(topic)
@@ -21,8 +25,8 @@ import WireProtocol
             try first.stop()
 
             // The lock of the first broker lasts as long as the test process.
-            let deleted = try TestBroker.copy(folder)
-            let second = try TestBroker(folder: deleted)
+            let deleted = try TestBroker.copy(directory)
+            let second = try TestBroker(directory: deleted)
             let admin = try Peer(port: second.port)
             let request = DeleteTopicsRequest {
                 $0.topics = [DeleteTopicsRequest.DeleteTopicState { $0.name = "gone" }]
@@ -35,9 +39,11 @@ import WireProtocol
             // The files are as if this node had been down meanwhile.
             let back = try TestBroker.copy(deleted)
             let files = FileManager.default
-            for name in try Self.folders(back) where name.hasPrefix("gone-") { try files.removeItem(atPath: back + "/" + name) }
-            try files.copyItem(atPath: folder + "/gone-0", toPath: back + "/gone-0")
-            let third = try TestBroker(folder: back)
+            for name in try Self.directories(back) where name.hasPrefix("gone-") {
+                try files.removeItem(atPath: back + "/" + name)
+            }
+            try files.copyItem(atPath: directory + "/gone-0", toPath: back + "/gone-0")
+            let third = try TestBroker(directory: back)
             let reader = try Peer(port: third.port)
             #expect(try reader.records("kept").count == 3)
             if isMadeAgain {
@@ -45,11 +51,13 @@ import WireProtocol
                 #expect(try reader.records("gone").count == 3)
             }
             try third.stop()
-            let left = try Self.folders(back)
+            let left = try Self.directories(back)
             #expect(left.filter { !$0.hasSuffix("-stray") } == (isMadeAgain ? ["gone-0", "kept-0"] : ["kept-0"]))
             let stray = try #require(left.first { $0.hasPrefix("gone-0.") && $0.hasSuffix("-stray") })
             let name = "/00000000000000000000.log"
-            #expect(files.contents(atPath: back + "/" + stray + name) == files.contents(atPath: folder + "/gone-0" + name))
+            #expect(
+                files.contents(atPath: back + "/" + stray + name)
+                    == files.contents(atPath: directory + "/gone-0" + name))
         }
     }
 }

@@ -21,10 +21,12 @@ import WireProtocol
     }
 
     @Test func `a commit in a transaction is to be repeated while the coordinator of the group loads`() throws {
-        let settings = Peer.controllerSettings.merging(["min.insync.replicas": "2", "offsets.commit.timeout.ms": "100"]) { $1 }
+        let settings = Peer.controllerSettings.merging(["min.insync.replicas": "2", "offsets.commit.timeout.ms": "100"])
+        { $1 }
         try withBroker(settings) { broker in
             try broker.registerOthers([9])
-            let (controller, peer) = (try Peer(port: broker.port), try Peer(port: broker.clientPort))
+            let controller = try Peer(port: broker.port)
+            let peer = try Peer(port: broker.clientPort)
             _ = try peer.create("t", on: [1])
             _ = try peer.create("__consumer_offsets", on: [1, 9])
             // Broker 9 never fetches, so the first commit stays uncommitted.
@@ -49,7 +51,9 @@ import WireProtocol
                 $0.topics = [
                     TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic {
                         $0.name = "t"
-                        $0.partitions = [TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition { $0.committedOffset = 2 }]
+                        $0.partitions = [
+                            TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition { $0.committedOffset = 2 }
+                        ]
                     }
                 ]
             }
@@ -96,7 +100,8 @@ import WireProtocol
                 return (response, response.errorCode)
             }
             let request = commit(
-                try #require(topic).topicId, of: try peer.beginProducer("tx"), joined.memberId ?? "m", epoch: joined.memberEpoch + 5
+                try #require(topic).topicId, of: try peer.beginProducer("tx"), joined.memberId ?? "m",
+                epoch: joined.memberEpoch + 5
             )
             for (version, expected) in [(Int16(5), ErrorCode.illegalGeneration), (6, .staleMemberEpoch)] {
                 #expect(try peer.call(request, version: version).topics[0].partitions[0].errorCode == expected)
@@ -188,7 +193,10 @@ import WireProtocol
             #expect(try ids { _ in } == ["mail", "shop-1", "shop-2"])
             #expect(try ids { $0.transactionalIdPattern = "shop-.*" } == ["shop-1", "shop-2"])
             #expect(
-                try ids { ($0.transactionalIdPattern, $0.producerIdFilters) = ("shop-.*", Array(producers[1...])) } == ["shop-1"])
+                try ids {
+                    $0.transactionalIdPattern = "shop-.*"
+                    $0.producerIdFilters = Array(producers[1...])
+                } == ["shop-1"])
             #expect(try ids { $0.stateFilters = ["Ongoing"] }.isEmpty)
             let wrong = try peer.call(ListTransactionsRequest { $0.transactionalIdPattern = "(" }, version: 2)
             #expect(wrong.errorCode == .invalidRegularExpression)

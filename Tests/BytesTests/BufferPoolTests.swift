@@ -11,13 +11,13 @@ import Testing
     }
 
     @Test func `keeps free blocks up to its limit`() {
-        let pool = BufferPool(idleBytesMax: 3 * BufferPoolTests.size)
+        let pool = BufferPool(maxIdleBytes: 3 * BufferPoolTests.size)
         use(pool, 5)
         #expect(pool.idleBytes == 3 * BufferPoolTests.size)
     }
 
-    @Test func `gives back what nobody has needed since the last time`() {
-        let pool = BufferPool(idleBytesMax: 1 << 20)
+    @Test func `frees blocks that were unused since the last trim`() {
+        let pool = BufferPool(maxIdleBytes: 1 << 20)
         use(pool, 5)
         // All were needed just now.
         pool.freeUnneeded()

@@ -26,12 +26,12 @@ import Testing
             #expect(try reader.readUnsignedVarlong("b") == bits)
             #expect(try reader.readVarlong("c") == signed)
             #expect(try reader.readVarint("d") == Int32(truncatingIfNeeded: signed))
-            #expect(try reader.readText(3, "e") == "né")
+            #expect(try reader.readText(3, field: "e") == "né")
             #expect(reader.remaining == 0)
         }
     }
 
-    @Test func `refuses what is cut short, and says where`() {
+    @Test func `rejects malformed input and reports the position`() {
         var reader = ByteReader(ByteSlice([0, 0, 1]))
         #expect(throws: DecodeError(.truncated(needed: 4, remaining: 3), position: 0, path: "Count")) {
             try reader.readInteger(Int32.self, "Count")
@@ -42,10 +42,10 @@ import Testing
             try endless.readUnsignedVarlong("Size")
         }
         var text = ByteReader(ByteSlice([0xc3, 0x28]))
-        #expect(throws: DecodeError(.invalidText, position: 0, path: "Name")) { try text.readText(2, "Name") }
+        #expect(throws: DecodeError(.invalidText, position: 0, path: "Name")) { try text.readText(2, field: "Name") }
     }
 
-    @Test func `pieces come out in the order in which they were written`() {
+    @Test func `chunks keep their write order`() {
         var writer = ByteWriter(capacity: 4)
         let large = ByteSlice([UInt8](repeating: 7, count: 5000))
         writer.writeInteger(UInt32(1))
@@ -59,11 +59,11 @@ import Testing
 }
 
 @Suite struct Crc32cTests {
-    @Test func `knows the check value of the polynomial`() {
+    @Test func `matches the standard check value`() {
         #expect(ByteSlice(Array("123456789".utf8)).crc32c() == 0xe306_9283)
     }
 
-    @Test func `instruction and table agree on every length and alignment`() {
+    @Test func `hardware and table implementations agree for every length and alignment`() {
         var random = SeededRandom(seed: 3)
         let bytes = (0..<20_000).map { _ in UInt8.random(in: .min ... .max, using: &random) }
         let whole = ByteSlice(bytes)

@@ -2,7 +2,7 @@ import Bytes
 import Testing
 
 @Suite struct ByteSliceTests {
-    @Test func `a slice is a text if it has its bytes in UTF-8`() {
+    @Test func `a slice matches a string with the same UTF-8 bytes`() {
         for text in ["", "a", "orders", "zürich-🚲", String(repeating: "long", count: 9)] {
             let slice = ByteSlice(Array("<\(text)>".utf8))[1..<1 + text.utf8.count]
             #expect(slice.isText(text))
@@ -11,7 +11,7 @@ import Testing
         }
     }
 
-    @Test func `slices are equal when they have the same bytes, wherever these lie`() {
+    @Test func `slice equality depends only on content`() {
         let bytes = (0..<40).map { UInt8($0) }
         for count in 0...20 {
             let one = ByteSlice(bytes)[7..<7 + count]

@@ -2,15 +2,18 @@ import Bytes
 import Testing
 
 @Suite struct JsonReaderTests {
-    private func read(_ text: String) throws(JsonError) -> JsonValue { try JsonReader.read(ByteSlice(Array(text.utf8))) }
+    private func read(_ text: String) throws(JsonError) -> JsonValue {
+        try JsonReader.read(ByteSlice(Array(text.utf8)))
+    }
 
     @Test(arguments: ["0", "-0", "10", "-1.50", "1e9", "1E+9", "0.1e-7", "9007199254740993"])
     func `a number keeps its digits`(text: String) throws { #expect(try read(text).text == text) }
 
     @Test(arguments: [
-        "+1", "01", "-01", "1.", ".5", "1e", "1e+", "-", "--1", "1.e3", "0x10", "", "\"\\u+123\"", "\"\\u 123\"", "\"\\u12\"",
+        "+1", "01", "-01", "1.", ".5", "1e", "1e+", "-", "--1", "1.e3", "0x10", "", "\"\\u+123\"", "\"\\u 123\"",
+        "\"\\u12\"",
     ])
-    func `what RFC 8259 does not know is an error`(text: String) {
+    func `input that violates RFC 8259 is rejected`(text: String) {
         for text in [text, "[\(text)]", "{\"a\":\(text)}"] where text != "[]" {
             #expect(throws: JsonError.self, "\(text)") { try read(text) }
         }

@@ -1,4 +1,4 @@
-// Texts of clients stay texts in JSON.
+// Tests JSON escaping of client-supplied strings.
 
 import Bytes
 import Foundation
@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct JsonTextTests {
     @Test(arguments: ["a\"\u{301}b", "a\\\u{301}", "a\r\nb", "\u{0}\u{1b}\t"])
-    func `another reader gets a text back as it was`(text: String) throws {
+    func `a quoted string round-trips through Foundation's decoder`(text: String) throws {
         var bytes: [UInt8] = []
         JsonText.quote(text.utf8, into: &bytes)
         #expect(try Array(JSONDecoder().decode(String.self, from: Data(bytes)).utf8) == Array(text.utf8))

@@ -18,29 +18,30 @@ import WireProtocol
         settings.idempotence = idempotence
         settings.batchBytes = 40_000
         fill(&settings)
-        return Producer(cluster.client(), settings)
+        return Producer(cluster.client(), settings: settings)
     }
 
     private func flush(_ producer: Producer) -> Bool {
         var isDone = false
         producer.flush { isDone = true }
-        return cluster.world.loop.pass { isDone }
+        return cluster.world.loop.advance { isDone }
     }
 
     /// Makes texts of about `size` bytes that hardly compress.
     private func texts(_ count: Int, size: Int) -> [String] {
         var random = SeededRandom(seed: 7)
         return (0..<count).map { number in
-            "\(number) " + (0..<size).map { _ in String(UnicodeScalar(UInt8.random(in: 33...126, using: &random))) }.joined()
+            "\(number) "
+                + (0..<size).map { _ in String(UnicodeScalar(UInt8.random(in: 33...126, using: &random))) }.joined()
         }
     }
 
     @Test(arguments: [CompressionType.none, .lz4], [100, 1000])
-    func `a batch that is too large is split and keeps its order, its offsets and its numbers`(codec: CompressionType, size: Int)
+    func `an oversized batch is split, preserving order, offsets and sequences`(codec: CompressionType, size: Int)
         throws
     {
         let producer = producer { $0.compression = codec }
-        cluster.messageBytesMax = 3000
+        cluster.maxMessageBytes = 3000
         let texts = texts(400_000 / size, size: size)
         let offsets = Box<Int64>()
         for text in texts {
@@ -61,18 +62,18 @@ import WireProtocol
         #expect(cluster.produceRequests.count - before == cluster.logs[0].count - stored)
     }
 
-    @Test func `without an identity every record is stored, too`() {
+    @Test func `splitting stores every record without idempotence`() {
         let producer = producer(.off)
-        cluster.messageBytesMax = 3000
+        cluster.maxMessageBytes = 3000
         let texts = texts(300, size: 400)
         for text in texts { producer.send(ProducerRecord(text, partition: 0), to: "t") }
         #expect(flush(producer))
         #expect(cluster.values().sorted() == texts.sorted())
     }
 
-    @Test func `a record that is too large alone is named, and the others are stored`() {
+    @Test func `a single oversized record is reported and the others are stored`() {
         let producer = producer()
-        cluster.messageBytesMax = 3000
+        cluster.maxMessageBytes = 3000
         for broker in cluster.brokers.values {
             broker.on(DescribeConfigsRequest.self) { request, _ in
                 let limit = DescribeConfigsResponse.DescribeConfigsResourceResult {
@@ -83,13 +84,14 @@ import WireProtocol
                     $0.resourceName = request.resources[0].resourceName
                     $0.configs = [limit]
                 }
-                return .answer(DescribeConfigsResponse { $0.results = [result] })
+                return .respond(DescribeConfigsResponse { $0.results = [result] })
             }
         }
         let failures = Box<FailedRecords>()
         producer.onFailure = { failures.values.append($0) }
         for number in 1...60 {
-            var record = ProducerRecord(String(repeating: "x", count: number == 33 ? 5000 : 500) + "\(number)", partition: 0)
+            var record = ProducerRecord(
+                String(repeating: "x", count: number == 33 ? 5000 : 500) + "\(number)", partition: 0)
             record.tag = number
             producer.send(record, to: "t")
         }
@@ -101,7 +103,7 @@ import WireProtocol
         #expect(stored == (1...60).filter { $0 != 33 })
     }
 
-    @Test func `a broker that does not know the producer gets one batch at first, so that no later one overtakes it`() {
+    @Test func `a new producer sends its first batch alone to prevent reordering`() {
         let producer = producer { $0.batchBytes = 1000 }
         cluster.produceErrors = [.notEnoughReplicas]
         let texts = texts(50, size: 200)

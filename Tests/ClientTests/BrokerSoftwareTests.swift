@@ -14,11 +14,13 @@ import WireProtocol
         described.errorCode = error
         described.configs = settings.map { name in .init { $0.name = name } }
         let broker = try #require(cluster.brokers[1])
-        broker.on(DescribeClusterRequest.self) { _, _ in .answer(DescribeClusterResponse { $0.isMartlet = isMartlet }) }
-        broker.on(DescribeConfigsRequest.self) { _, _ in .answer(DescribeConfigsResponse { $0.results = [described] }) }
+        broker.on(DescribeClusterRequest.self) { _, _ in .respond(DescribeClusterResponse { $0.isMartlet = isMartlet })
+        }
+        broker.on(DescribeConfigsRequest.self) { _, _ in .respond(DescribeConfigsResponse { $0.results = [described] })
+        }
         let box = Box<Result<Bool, ClientError>>()
         Admin(cluster.client(), timeout: .seconds(10)).runsKafka(NodeId(1)) { box.values.append($0) }
-        #expect(cluster.world.loop.pass(upTo: .seconds(10)) { !box.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(10)) { !box.values.isEmpty })
         return try box.only?.get()
     }
 

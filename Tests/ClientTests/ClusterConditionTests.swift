@@ -1,4 +1,4 @@
-// The one list of what is wrong with a cluster.
+// Tests the list of cluster health problems.
 
 import AdminClient
 import Basics
@@ -26,7 +26,8 @@ import WireProtocol
     private static func topic(_ partitions: Int32, inSync: [Int32], leader: Int32 = 1) -> TopicInfo {
         let all = (0..<partitions).map { number in
             PartitionInfo(
-                partition: number, leader: NodeId(leader), leaderEpoch: LeaderEpoch(1), replicas: [1, 2, 3].map { NodeId($0) },
+                partition: number, leader: NodeId(leader), leaderEpoch: LeaderEpoch(1),
+                replicas: [1, 2, 3].map { NodeId($0) },
                 inSync: inSync.map { NodeId($0) })
         }
         return TopicInfo(name: "t", id: .zero, partitions: all)
@@ -37,35 +38,43 @@ import WireProtocol
     ) -> ClusterCondition {
         ClusterCondition(
             nodes: [1, 2, 3].map { node($0, isFenced: $0 == fenced) }, quorum: .success(quorum(silence: silence)),
-            partitions: topics.isEmpty ? nil : MissingPartitions(topics, []),
-            metrics: metrics.sorted { $0.key < $1.key }.map { NodeMetric(NodeId(1), $0.key, $0.value) })
+            partitions: topics.isEmpty ? nil : UnhealthyPartitions(topics, reassignments: []),
+            metrics: metrics.sorted { $0.key < $1.key }.map { NodeMetric(NodeId(1), series: $0.key, value: $0.value) })
     }
 
     @Test func `a healthy cluster has no problem`() {
         #expect(Self.condition([Self.topic(3, inSync: [1, 2, 3])]).problems.isEmpty)
     }
 
-    @Test func `a broker that is down is one line, and one for all of its replicas`() {
+    @Test func `a broker that is down yields one line, plus one for all its replicas`() {
         let problems = Self.condition(fenced: 3, silence: 11, [Self.topic(176, inSync: [1, 2])]).problems
         #expect(problems.map(\.kind) == ["fenced-broker", "silent-voter", "under-replicated"])
-        #expect(problems[0].line == "broker 3 is down: the controller gets no heartbeats from it; look at its log, and start it")
+        #expect(
+            problems[0].line
+                == "broker 3 is down: the controller gets no heartbeats from it; look at its log, and start it")
         #expect(problems[2].line == "176 partitions lack the replica on broker 3")
-        #expect(problems[2].single.count == 176 && problems[2].single[5].line == "t-5 lacks the replica on broker 3")
+        #expect(
+            problems[2].perPartition.count == 176
+                && problems[2].perPartition[5].line == "t-5 lacks the replica on broker 3")
     }
 
-    @Test func `metrics count what the list of topics names`() {
+    @Test func `metrics and topic metadata yield the same problem`() {
         let names = Self.condition([Self.topic(2, inSync: [1, 3])]).problems
-        let counts = Self.condition([], metrics: [#"martlet_replicas_missing{broker="2"}"#: 2, "martlet_partitions_offline": 0])
-            .problems
+        let counts = Self.condition(
+            [], metrics: [#"martlet_replicas_missing{broker="2"}"#: 2, "martlet_partitions_offline": 0]
+        )
+        .problems
         #expect(names.map(\.line) == counts.map(\.line) && names.count == 1)
         #expect(names[0].partitions.count == 2 && counts[0].partitions.isEmpty)
     }
 
-    @Test func `one partition has its name, and the most severe problem comes first`() {
+    @Test func `a single partition is named, and the most severe problem comes first`() {
         let offline = Self.topic(1, inSync: [], leader: -1)
         let problems = Self.condition(fenced: 2, [offline]).problems
         #expect(problems.map(\.severity) == [.offline, .degraded])
-        #expect(problems[0].sentences == "T-0 has no leader: nobody can read or write there. Start the brokers with the replicas.")
+        #expect(
+            problems[0].sentences
+                == "T-0 has no leader: nobody can read or write there. Start the brokers with the replicas.")
     }
 
     @Test func `a nearly full disk is a problem`() {
@@ -75,7 +84,7 @@ import WireProtocol
         #expect(problems[0].text == "broker 1 throttles producers, since the disk of /data is nearly full")
     }
 
-    @Test func `who lacks the right to see the quorum gets a warning and no problem`() {
+    @Test func `missing permission to describe the quorum is only a warning`() {
         var condition = Self.condition([Self.topic(1, inSync: [1, 2, 3])])
         condition.quorum = .failure(.refused(.clusterAuthorizationFailed, ""))
         #expect(condition.problems.map(\.severity) == [.warning])

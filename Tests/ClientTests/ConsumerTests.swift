@@ -1,4 +1,4 @@
-// The promises of a consumer by assignment and of `ClusterClient`.
+// Tests `Consumer` with manual assignment, and `ClusterClient`.
 
 import Basics
 import Bytes
@@ -12,13 +12,17 @@ import WireProtocol
     private let cluster = FakeCluster()
     private let partition = TopicPartition("t", 0)
 
-    private func batch(_ base: Int64, _ values: [String], _ fill: (inout RecordBatchBuilder) -> Void = { _ in }) -> RecordBatch {
+    private func batch(_ base: Int64, _ values: [String], _ fill: (inout RecordBatchBuilder) -> Void = { _ in })
+        -> RecordBatch
+    {
         var builder = RecordBatchBuilder(baseOffset: Offset(base))
         fill(&builder)
         for value in values {
             builder.append(timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice(value.utf8))
         }
-        guard let bytes = try? builder.finish(.lz4), let batch = RecordBatch(bytes) else { preconditionFailure("a batch") }
+        guard let bytes = try? builder.finish(.lz4), let batch = RecordBatch(bytes) else {
+            preconditionFailure("a batch")
+        }
         return batch
     }
 
@@ -34,19 +38,23 @@ import WireProtocol
         }
     }
 
-    /// Returns the whole batches that end after the requested offset. Offsets below `start` and above the end are out of range.
+    /// Returns the whole batches that end after the requested offset. Offsets below `start` and above the end are out
+    /// of range.
     private func serve(_ batches: [RecordBatch], start: Int64 = 0, aborted: [FetchResponse.AbortedTransaction] = []) {
         let end = batches.last?.header.nextOffset.rawValue ?? start
         cluster.nextOffsets[0] = end
-        var hasToldEnd = false
+        var hasReportedEnd = false
         cluster.brokers[1]?.on(FetchRequest.self) { request, _ in
             let wanted = request.topics[0].partitions[0].fetchOffset
             // A real broker would wait for more records; the time of the test does not pass by itself.
-            if wanted == end, hasToldEnd { return .silence }
-            hasToldEnd = wanted == end
+            if wanted == end, hasReportedEnd { return .silence }
+            hasReportedEnd = wanted == end
             let answer = FetchResponse.PartitionData {
                 $0.partitionIndex = 0
-                guard (start...end).contains(wanted) else { return $0.errorCode = .offsetOutOfRange }
+                guard (start...end).contains(wanted) else {
+                    $0.errorCode = .offsetOutOfRange
+                    return
+                }
                 $0.highWatermark = end
                 $0.lastStableOffset = end
                 $0.abortedTransactions = aborted
@@ -54,16 +62,16 @@ import WireProtocol
                 // A byte limit may leave a part of the next batch at the end.
                 $0.records = .bytes(ByteSlice(bytes + (bytes.isEmpty ? [] : bytes.prefix(70))))
             }
-            return .answer(Self.response(to: request, answer))
+            return .respond(Self.response(to: request, answer))
         }
     }
 
     /// The client believes broker 2 to be the leader until that rejects a fetch with `code`.
-    private func leadFormerly(_ code: ErrorCode) {
+    private func simulateStaleLeader(_ code: ErrorCode) {
         cluster.leaders = [2]
         cluster.brokers[2]?.on(FetchRequest.self) { [cluster] request, _ in
             cluster.leaders = [1]
-            return .answer(Self.response(to: request, FetchResponse.PartitionData { $0.errorCode = code }))
+            return .respond(Self.response(to: request, FetchResponse.PartitionData { $0.errorCode = code }))
         }
     }
 
@@ -75,21 +83,21 @@ import WireProtocol
         var isAtEnd = false
     }
 
-    /// Reads up to the end. `whileAsking` is called before each response to ListOffsets.
+    /// Reads up to the end. `onListOffsets` is called before each response to ListOffsets.
     private func read(
         from offset: Int64, _ fill: (inout ConsumerSettings) -> Void = { _ in },
-        whileAsking: @escaping (Consumer) -> Void = { _ in }
+        onListOffsets: @escaping (Consumer) -> Void = { _ in }
     ) -> Reading {
         var settings = ConsumerSettings()
         fill(&settings)
-        let consumer = Consumer(cluster.client(), settings)
+        let consumer = Consumer(cluster.client(), settings: settings)
         let reading = Reading()
-        cluster.beforeOffsets = { [unowned consumer] in whileAsking(consumer) }
+        cluster.beforeOffsets = { [unowned consumer] in onListOffsets(consumer) }
         defer { cluster.beforeOffsets = {} }
         consumer.onEvent = { [unowned consumer] event in
             switch event {
             case .records(let records):
-                var walk = RecordWalk(records)
+                var walk = FetchedRecordIterator(records)
                 while let record = try? walk.next() {
                     reading.values.append(record.value?.string ?? "null")
                     reading.offsets.append(record.offset.rawValue)
@@ -103,7 +111,7 @@ import WireProtocol
             }
         }
         consumer.assign(partition, from: Offset(offset))
-        #expect(cluster.world.loop.pass { reading.isAtEnd || !reading.failures.isEmpty })
+        #expect(cluster.world.loop.advance { reading.isAtEnd || !reading.failures.isEmpty })
         return reading
     }
 
@@ -129,7 +137,8 @@ import WireProtocol
         marker.isTransactional = true
         marker.producerId = 9
         marker.producerEpoch = 0
-        marker.append(timestamp: Timestamp(milliseconds: 1), key: ByteSlice([0, 0, 0, 0]), value: ByteSlice([0, 0, 0, 0, 0, 0]))
+        marker.append(
+            timestamp: Timestamp(milliseconds: 1), key: ByteSlice([0, 0, 0, 0]), value: ByteSlice([0, 0, 0, 0, 0, 0]))
         guard let bytes = try? marker.finish(), let abort = RecordBatch(bytes) else {
             Issue.record("no marker")
             return
@@ -147,12 +156,15 @@ import WireProtocol
             $0.firstOffset = 0
         }
         serve(
-            [transactional(0, "gone", of: 9), transactional(1, "kept", of: 8), abort, transactional(3, "later", of: 9)],
+            [
+                transactional(0, "gone", of: 9), transactional(1, "kept", of: 8), abort,
+                transactional(3, "later", of: 9),
+            ],
             aborted: [aborted])
         #expect(read(from: 0) { $0.readsCommitted = true }.values == ["kept", "later"])
     }
 
-    @Test func `an offset that is gone stops the partition unless a policy says otherwise`() {
+    @Test func `an out-of-range offset fails the partition unless a reset policy is set`() {
         serve([batch(5, ["f", "g"])], start: 5)
         let stopped = read(from: 1)
         guard case .refused(.offsetOutOfRange, _)? = stopped.failures.first else {
@@ -168,15 +180,15 @@ import WireProtocol
     }
 
     @Test(arguments: [ConsumerSettings.OutOfRange.fail, .earliest, .latest, .nearest])
-    func `an offset that only a former leader lacks is asked for again`(policy: ConsumerSettings.OutOfRange) {
+    func `an offset out of range only on a stale leader is fetched again`(policy: ConsumerSettings.OutOfRange) {
         serve([batch(5, ["a", "b", "c"])], start: 5)
-        leadFormerly(.offsetOutOfRange)
+        simulateStaleLeader(.offsetOutOfRange)
         let reading = read(from: 6) { $0.outOfRange = policy }
         #expect(reading.values == ["b", "c"] && reading.resets.isEmpty && reading.failures.isEmpty)
     }
 
     @Test(arguments: [ConsumerSettings.OutOfRange.fail, .earliest, .latest, .nearest])
-    func `a seek counts while the client asks whether the earlier offset is gone`(policy: ConsumerSettings.OutOfRange) {
+    func `a seek takes precedence over a pending offset reset`(policy: ConsumerSettings.OutOfRange) {
         serve([batch(5, ["a", "b", "c"])], start: 5)
         let reading = read(from: 1, { $0.outOfRange = policy }) { [partition] consumer in
             consumer.seek(partition, to: Offset(6))
@@ -186,11 +198,11 @@ import WireProtocol
 
     @Test func `a leader that moved is followed`() {
         serve([batch(0, ["a"])])
-        leadFormerly(.notLeaderOrFollower)
+        simulateStaleLeader(.notLeaderOrFollower)
         #expect(read(from: 0).values == ["a"])
     }
 
-    @Test func `a partition that gave records lets the others go first`() {
+    @Test func `a partition that returned records moves to the end of the fetch order`() {
         cluster.leaders = [1, 1, 1]
         cluster.nextOffsets = [9, 9, 9]
         var first: [Int32] = []
@@ -204,42 +216,44 @@ import WireProtocol
                 $0.highWatermark = 9
                 $0.records = .bytes(batch(asked.fetchOffset, ["a"]).bytes)
             }
-            return .answer(Self.response(to: request, answer))
+            return .respond(Self.response(to: request, answer))
         }
-        let consumer = Consumer(cluster.client(), ConsumerSettings())
+        let consumer = Consumer(cluster.client(), settings: ConsumerSettings())
         consumer.onEvent = { [unowned consumer] in if case .records(let records) = $0 { consumer.release(records) } }
         for index in 0..<3 { consumer.assign(TopicPartition("t", Int32(index)), from: .zero) }
-        #expect(cluster.world.loop.pass { first.count == 6 })
+        #expect(cluster.world.loop.advance { first.count == 6 })
         #expect(first == [0, 1, 2, 0, 1, 2])
         consumer.close()
     }
 
-    @Test func `a partition keeps its nearby replica while another one has no leader`() {
+    @Test func `a partition keeps its preferred read replica while another has no leader`() {
         cluster.leaders = [1, -1]
         // Broker 1 recommends the replica on broker 2.
         cluster.brokers[1]?.on(FetchRequest.self) { request, _ in
-            .answer(Self.response(to: request, FetchResponse.PartitionData { $0.preferredReadReplica = 2 }))
+            .respond(Self.response(to: request, FetchResponse.PartitionData { $0.preferredReadReplica = 2 }))
         }
         cluster.brokers[2]?.on(FetchRequest.self) { _, _ in .silence }
-        let consumer = Consumer(cluster.client(), ConsumerSettings())
-        consumer.onEvent = { [unowned consumer] in if case .end(let partition, _) = $0 { consumer.setPaused(partition, true) } }
+        let consumer = Consumer(cluster.client(), settings: ConsumerSettings())
+        consumer.onEvent = { [unowned consumer] in
+            if case .end(let partition, _) = $0 { consumer.setPaused(partition, isPaused: true) }
+        }
         for index in 0..<2 { consumer.assign(TopicPartition("t", Int32(index)), from: .zero) }
-        cluster.world.loop.pass(.seconds(5))
-        consumer.setPaused(partition, false)
+        cluster.world.loop.advance(.seconds(5))
+        consumer.setPaused(partition, isPaused: false)
         cluster.world.loop.run()
         #expect(cluster.brokers[1]?.count(.fetch) == 1 && cluster.brokers[2]?.count(.fetch) == 1)
         consumer.close()
     }
 
-    @Test func `nothing is fetched while the receiver holds too much`() {
+    @Test func `fetching pauses while unreleased records fill the buffer`() {
         serve([batch(0, ["a"]), batch(1, ["b"])])
         var settings = ConsumerSettings()
         settings.bufferBytes = 1
-        let consumer = Consumer(cluster.client(), settings)
+        let consumer = Consumer(cluster.client(), settings: settings)
         var held: [FetchedRecords] = []
         consumer.onEvent = { event in if case .records(let records) = event { held.append(records) } }
         consumer.assign(partition, from: Offset(0))
-        cluster.world.loop.pass(.seconds(5))
+        cluster.world.loop.advance(.seconds(5))
         #expect(held.count == 1 && cluster.brokers[1]?.count(.fetch) == 1)
         consumer.release(held[0])
         cluster.world.loop.run()
@@ -257,20 +271,21 @@ import WireProtocol
         func describe() throws -> TopicInfo? {
             let found = Box<Result<[TopicInfo], ClientError>>()
             Admin(client, deadline: loop.now + .seconds(10)).describeTopics(["t"]) { found.values.append($0) }
-            #expect(loop.pass { !found.values.isEmpty })
+            #expect(loop.advance { !found.values.isEmpty })
             return try found.only?.get().first
         }
         #expect(try describe()?.partitions.count == 1)
         cluster.knownAt = .distantFuture
         #expect(try describe()?.error == .unknownTopicOrPartition)
-        (cluster.knownAt, cluster.topicId) = (loop.now, Uuid(high: 8, low: 8))
+        cluster.knownAt = loop.now
+        cluster.topicId = Uuid(high: 8, low: 8)
         #expect(try describe()?.id == Uuid(high: 8, low: 8))
         cluster.topicId = Uuid(high: 9, low: 9)
         #expect(try describe()?.id == Uuid(high: 9, low: 9))
         #expect(client.metadata[Uuid(high: 8, low: 8)] == nil)
     }
 
-    @Test func `when all known brokers are gone the bootstrap list is asked again`() {
+    @Test func `metadata is fetched from another broker when the first is down`() {
         let client = cluster.client()
         let first = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: [], deadline: cluster.world.loop.now + .seconds(10)) { first.values.append($0) }
@@ -281,15 +296,17 @@ import WireProtocol
         cluster.world.loop.run()
         let second = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: [], deadline: cluster.world.loop.now + .seconds(10)) { second.values.append($0) }
-        #expect(cluster.world.loop.pass { second.only != nil })
+        #expect(cluster.world.loop.advance { second.only != nil })
         #expect(second.only?.isSuccess == true && cluster.brokers[2]?.count(.metadata) == 1)
     }
 
     @Test func `a cluster that cannot be reached times out with the reason`() {
         for broker in cluster.brokers.values { broker.isDown = true }
         let box = Box<Result<ClusterMetadata, ClientError>>()
-        cluster.client().refreshMetadata(topics: [], deadline: cluster.world.loop.now + .seconds(3)) { box.values.append($0) }
-        #expect(cluster.world.loop.pass { box.only != nil })
+        cluster.client().refreshMetadata(topics: [], deadline: cluster.world.loop.now + .seconds(3)) {
+            box.values.append($0)
+        }
+        #expect(cluster.world.loop.advance { box.only != nil })
         guard case .timedOut(_, let last?)? = box.only?.failure else {
             Issue.record("\(String(describing: box.only))")
             return
@@ -301,34 +318,37 @@ import WireProtocol
     @Test(
         arguments: [
             ("a", ["a:9092"]), ("a:1,b:2", ["a:1", "b:2"]), ("[::1]:9093, 10.0.0.1", ["[::1]:9093", "10.0.0.1:9092"]),
-            ("PLAINTEXT://a:1", ["a:1"]), ("EXTERNAL://a:1,plaintext://[::1]:2", ["a:1", "[::1]:2"]), ("http://a:1/", ["a:1"]),
+            ("PLAINTEXT://a:1", ["a:1"]), ("EXTERNAL://a:1,plaintext://[::1]:2", ["a:1", "[::1]:2"]),
+            ("http://a:1/", ["a:1"]),
             ("a:1\n", ["a:1"]), (" a:1 , b : 2 ,", ["a:1", "b:2"]), ("a:1;b:2", ["a:1", "b:2"]),
             ("a:1 b:2\nc", ["a:1", "b:2", "c:9092"]),
             ("\"a:1,b:2\"", ["a:1", "b:2"]), ("a:1,a:1", ["a:1"]), ("a:1,\r\n", ["a:1"]),
         ] as [(String, [String])])
-    func `broker addresses are read as people write them`(text: String, addresses: [String]) throws {
+    func `broker addresses are parsed leniently`(text: String, addresses: [String]) throws {
         #expect(try ClientSettings.addresses(text).map(\.description) == addresses)
     }
 
     @Test(
         arguments: [
-            ("", "HOST:PORT"), (" , ", "HOST:PORT"), ("a:b", "the port must be a number"), ("a:0", "the port must be a number"),
-            ("a:", "the port must be a number"), ("a:70000", "the port must be a number"), (":9092", "the host is missing"),
+            ("", "HOST:PORT"), (" , ", "HOST:PORT"), ("a:b", "the port must be a number"),
+            ("a:0", "the port must be a number"),
+            ("a:", "the port must be a number"), ("a:70000", "the port must be a number"),
+            (":9092", "the host is missing"),
             ("[::1", "bracket"), ("[]:1", "bracket"), ("::1", "[::1]:9092"), ("SSL://a:1", "security.protocol"),
             ("a:1/path", "HOST:PORT"), ("user@a:1", "HOST:PORT"),
         ])
-    func `an address that cannot be meant is refused with what is expected`(text: String, reason: String) {
+    func `an invalid address is rejected with the expected format`(text: String, reason: String) {
         let error = #expect(throws: AddressError.self) { try ClientSettings.addresses(text) }
         #expect(error?.description.contains(reason) ?? false, "\(String(describing: error))")
     }
 
-    @Test func `a batch whose offsets cannot be ends its partition and not the process`() {
+    @Test func `a batch with impossible offsets fails its partition without a crash`() {
         cluster.brokers[1]?.on(FetchRequest.self) { [self] request, _ in
             let answer = FetchResponse.PartitionData {
                 $0.highWatermark = .max
                 $0.records = .bytes(batch(.max - 1, ["a"]).bytes)
             }
-            return .answer(Self.response(to: request, answer))
+            return .respond(Self.response(to: request, answer))
         }
         #expect(read(from: 0).failures.count == 1)
     }

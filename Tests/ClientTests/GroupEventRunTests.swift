@@ -1,4 +1,4 @@
-// The history of a group as people read it.
+// Tests how repeated events in a group's history are collapsed for display.
 
 import AdminClient
 import Basics
@@ -10,7 +10,8 @@ import Testing
         var history = GroupHistory()
         history.events = events.enumerated().map { index, event in
             GroupHistoryEvent(
-                number: Int64(index), time: Timestamp(milliseconds: Int64(index)), kind: event.kind, member: "m\(index)",
+                number: Int64(index), time: Timestamp(milliseconds: Int64(index)), kind: event.kind,
+                member: "m\(index)",
                 reason: event.reason)
         }
         return history
@@ -21,14 +22,14 @@ import Testing
         return [("member-joined", client), ("rebalance-ended", rebalance), ("member-left", client)]
     }
 
-    @Test func `events that come in the same order again and again are one entry with the last of them`() {
+    @Test func `a repeating event sequence collapses into its last occurrence`() {
         let runs = history([("paused", "")] + (1...5).flatMap { visit($0) } + [("resumed", "")]).runs
         #expect(runs.map(\.count) == [1, 5, 1] && runs.map(\.events.count) == [1, 3, 1])
         #expect(runs[1].since == Timestamp(milliseconds: 1) && runs[1].events[0].number == 13)
         #expect(runs[1].text?.contains("3 events came 5 times") == true && runs[0].text == nil)
     }
 
-    @Test func `one event again and again is one entry, too`() {
+    @Test func `a repeating single event collapses into one entry`() {
         let runs = history(Array(repeating: ("member-fenced", "late"), count: 9)).runs
         #expect(runs.map(\.count) == [9] && runs[0].events.map(\.number) == [8])
     }

@@ -18,7 +18,7 @@ import WireProtocol
         broker.on(JoinGroupRequest.self) { request, _ in
             joins += 1
             guard !isSilent else { return .park }
-            return .answer(
+            return .respond(
                 JoinGroupResponse {
                     $0.generationId = 1
                     $0.protocolType = "consumer"
@@ -29,21 +29,21 @@ import WireProtocol
         }
         var settings = GroupConsumerSettings(group: "g", topics: ["t"])
         settings.reset = .earliest
-        let consumer = GroupConsumer(cluster.client(), settings)
+        let consumer = GroupConsumer(cluster.client(), settings: settings)
         var reads: Set<Int32> = []
         consumer.onEvent = { event in
             if case .assigned(let begun) = event { reads.formUnion(begun.map(\.partition.partition)) }
         }
         consumer.start()
-        #expect(loop.pass(upTo: .seconds(5)) { joins == 1 })
+        #expect(loop.advance(upTo: .seconds(5)) { joins == 1 })
         // A rebalance may take that long: the coordinator responds, so the member waits.
-        loop.pass(.seconds(200))
+        loop.advance(.seconds(200))
         #expect(joins == 1)
         broker.isDown = true
-        loop.pass(.seconds(70))
+        loop.advance(.seconds(70))
         isSilent = false
         broker.isDown = false
-        #expect(loop.pass(upTo: .seconds(60)) { reads == [0, 1] })
+        #expect(loop.advance(upTo: .seconds(60)) { reads == [0, 1] })
         #expect(joins == 2 && coordinator.leaves == 0)
     }
 
@@ -51,7 +51,7 @@ import WireProtocol
         for broker in cluster.brokers.values { broker.on(InitProducerIdRequest.self) { _, _ in .hangUp } }
         var settings = ProducerSettings()
         settings.deliveryTimeout = .seconds(5)
-        let producer = Producer(cluster.client(), settings)
+        let producer = Producer(cluster.client(), settings: settings)
         var results: [Bool] = []
         func send(_ text: String) {
             producer.send(ProducerRecord(text, partition: 0), to: "t") { result in
@@ -59,11 +59,11 @@ import WireProtocol
             }
         }
         send("lost")
-        #expect(loop.pass { results == [false] })
-        loop.pass(.seconds(30))
+        #expect(loop.advance { results == [false] })
+        loop.advance(.seconds(30))
         cluster.announceProducerIds()
         send("stored")
-        #expect(loop.pass { results == [false, true] })
+        #expect(loop.advance { results == [false, true] })
         #expect(cluster.logs[0].map(\.header.producerId) == [101])
     }
 }

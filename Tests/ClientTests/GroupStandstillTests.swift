@@ -1,4 +1,4 @@
-// Whether members fail again and again, or were stopped.
+// Tests that the diagnosis of a stalled group distinguishes failing members from stopped members.
 
 import AdminClient
 import Basics
@@ -8,25 +8,27 @@ import Testing
 @Suite struct GroupStandstillTests {
     private let partition = TopicPartition("t", 0)
 
-    /// The causes, 100 seconds after the begin and 60 after the last progress. Each event has its second.
-    private func causes(_ events: [(second: Int64, kind: String, member: String)]) -> [GroupStandstill.Cause] {
+    /// Returns the causes at second 100, which is 60 seconds after the last progress.
+    private func causes(_ events: [(second: Int64, kind: String, member: String)]) -> [GroupStall.Cause] {
         var history = GroupHistory()
-        history.progress[partition] = .seconds(60)
+        history.timeSinceProgress[partition] = .seconds(60)
         history.events = events.enumerated().map { index, event in
             GroupHistoryEvent(
-                number: Int64(index), time: Timestamp(milliseconds: event.second * 1000), kind: event.kind, member: event.member,
+                number: Int64(index), time: Timestamp(milliseconds: event.second * 1000), kind: event.kind,
+                member: event.member,
                 reason: "")
         }
         let unread = UnreadPartition(partition: partition, next: Offset(7), age: .seconds(90), reader: nil)
-        return GroupStandstill.all([unread], history, now: Timestamp(milliseconds: 100_000)).map(\.cause)
+        return GroupStall.all([unread], history: history, now: Timestamp(milliseconds: 100_000)).map(\.cause)
     }
 
-    @Test func `members that come and go without progress fail`() {
+    @Test func `members that join and leave without progress are reported as failing`() {
         let visits = ["a", "b", "c"].enumerated().flatMap { index, member in
             let joined = Int64(30 + index * 20)
             let fenced = joined + 11
             return [
-                (second: joined, kind: "member-joined", member: member), (second: fenced, kind: "member-fenced", member: member),
+                (second: joined, kind: "member-joined", member: member),
+                (second: fenced, kind: "member-fenced", member: member),
             ]
         }
         #expect(causes(visits) == [.departures(3)])

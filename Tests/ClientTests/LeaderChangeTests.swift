@@ -1,4 +1,4 @@
-// The promises of a client when leaders change, stall or fail.
+// Tests client behavior when leaders change, stall or fail.
 
 import AdminClient
 import Basics
@@ -16,7 +16,7 @@ import WireProtocol
     private func producer() -> Producer {
         var settings = ProducerSettings()
         settings.idempotence = .off
-        return Producer(cluster.client(), settings)
+        return Producer(cluster.client(), settings: settings)
     }
 
     private func send(_ text: String, _ producer: Producer) -> Box<Result<Delivery, ClientError>> {
@@ -27,34 +27,36 @@ import WireProtocol
 
     private func metadataRequests() -> Int { cluster.brokers.values.reduce(0) { $0 + $1.count(.metadata) } }
 
-    @Test func `a refusal that names the new leader is followed at once without asking`() {
+    @Test func `a leader hint is followed immediately without a metadata request`() {
         let producer = producer()
         let first = send("a", producer)
-        #expect(cluster.world.loop.pass { !first.values.isEmpty })
+        #expect(cluster.world.loop.advance { !first.values.isEmpty })
         let asked = metadataRequests()
         cluster.hintsLeaders = true
         cluster.leaders = [2]
         let second = send("b", producer)
-        #expect(cluster.world.loop.pass(upTo: .milliseconds(20)) { !second.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .milliseconds(20)) { !second.values.isEmpty })
         #expect(cluster.values() == ["a", "b"] && metadataRequests() == asked)
     }
 
-    @Test func `a refusal that names nobody is followed by the metadata`() {
+    @Test func `an error without a leader hint triggers a metadata refresh`() {
         let producer = producer()
         let first = send("a", producer)
-        #expect(cluster.world.loop.pass { !first.values.isEmpty })
+        #expect(cluster.world.loop.advance { !first.values.isEmpty })
         cluster.leaders = [2]
         let second = send("b", producer)
-        #expect(cluster.world.loop.pass { !second.values.isEmpty })
+        #expect(cluster.world.loop.advance { !second.values.isEmpty })
         #expect(cluster.values() == ["a", "b"])
     }
 
-    @Test(arguments: [ErrorCode.notEnoughReplicas, .notEnoughReplicasAfterAppend, .notLeaderOrFollower, .kafkaStorageError])
-    func `what may succeed later is sent again within the deadline`(code: ErrorCode) throws {
+    @Test(arguments: [
+        ErrorCode.notEnoughReplicas, .notEnoughReplicasAfterAppend, .notLeaderOrFollower, .kafkaStorageError,
+    ])
+    func `retriable errors are retried within the deadline`(code: ErrorCode) throws {
         let producer = producer()
         cluster.produceErrors = Array(repeating: code, count: 5)
         let box = send("a", producer)
-        #expect(cluster.world.loop.pass { !box.values.isEmpty })
+        #expect(cluster.world.loop.advance { !box.values.isEmpty })
         #expect(try box.only?.get().offset == .zero)
         #expect(cluster.produceRequests.count == 6)
     }
@@ -69,7 +71,7 @@ import WireProtocol
         }
     }
 
-    @Test func `offsets are asked of the new leader when the old one has stopped`() throws {
+    @Test func `ListOffsets is retried on the new leader when the old one stops`() throws {
         cluster.nextOffsets = [9]
         stopLeader(at: ListOffsetsRequest.self)
         let client = cluster.client()
@@ -77,12 +79,12 @@ import WireProtocol
         Admin(client, timeout: .seconds(30)).listOffsets([(partition, .end)], readsCommitted: false) {
             found.values.append($0)
         }
-        #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(5)) { !found.values.isEmpty })
         #expect(try found.only?.get().map(\.offset) == [Offset(9)])
     }
 
     @Test(arguments: [[Int32(1), 2], [2, 1]])
-    func `the failure of one leader is reported at once and only once, while another leader is silent`(leaders: [Int32]) {
+    func `one leader's failure is reported once, without waiting for another leader`(leaders: [Int32]) {
         cluster.leaders = leaders
         // Broker 2 does not know the request.
         cluster.brokers[1]?.on(DeleteRecordsRequest.self) { _, _ in .park }
@@ -91,63 +93,66 @@ import WireProtocol
         Admin(client, timeout: .seconds(30)).deleteRecords([(partition, .zero), (TopicPartition("t", 1), .zero)]) {
             found.values.append($0)
         }
-        cluster.world.loop.pass(.milliseconds(100))
+        cluster.world.loop.advance(.milliseconds(100))
         #expect(cluster.brokers[1]?.count(.deleteRecords) == 1)
         #expect(found.only?.isSuccess == false)
-        cluster.world.loop.pass(.seconds(60))
+        cluster.world.loop.advance(.seconds(60))
         #expect(found.values.count == 1)
     }
 
     @Test(arguments: [false, true])
-    func `single records are fetched from the new leader, whether the old one has stopped or not`(hasStopped: Bool) throws {
+    func `single records are fetched from the new leader, whether the old one has stopped or not`(hasStopped: Bool)
+        throws
+    {
         stopLeader(at: FetchRequest.self)
         if !hasStopped {
             cluster.brokers[2]?.on(FetchRequest.self) { [cluster] request, _ in
                 cluster.leaders = [1]
-                return .answer(Self.response(to: request, FakeCoordinator.refusal(0, .notLeaderOrFollower)))
+                return .respond(Self.response(to: request, FakeCoordinator.partitionError(0, .notLeaderOrFollower)))
             }
         }
         cluster.brokers[1]?.on(FetchRequest.self) { request, _ in
-            .answer(Self.response(to: request, FakeCoordinator.records(0, from: 5, count: 3)))
+            .respond(Self.response(to: request, FakeCoordinator.records(0, from: 5, count: 3)))
         }
         let client = cluster.client()
         let found = Box<Result<[FetchedRecords], ClientError>>()
-        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], bytesMax: 1000) {
+        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], maxBytes: 1000) {
             found.values.append($0)
         }
-        #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(5)) { !found.values.isEmpty })
         #expect(try found.only?.get().map(\.next) == [Offset(8)])
     }
 
-    @Test func `a leader that brokers do not list any more is not waited for`() throws {
+    @Test func `the client does not wait for a leader missing from the broker list`() throws {
         cluster.leaders = [2]
         for broker in cluster.brokers.values {
             broker.on(FetchRequest.self) { request, _ in
-                .answer(Self.response(to: request, FakeCoordinator.records(0, from: 5, count: 3)))
+                .respond(Self.response(to: request, FakeCoordinator.records(0, from: 5, count: 3)))
             }
         }
         let client = cluster.client()
         func refresh(_ topics: [String]) {
             let known = Box<Result<ClusterMetadata, ClientError>>()
             client.refreshMetadata(topics: topics, deadline: client.loop.now + .seconds(10)) { known.values.append($0) }
-            #expect(cluster.world.loop.pass { known.only?.isSuccess ?? false })
+            #expect(cluster.world.loop.advance { known.only?.isSuccess ?? false })
         }
         refresh(["t"])
-        (cluster.leaders, cluster.brokers[2]) = ([1], nil)
+        cluster.leaders = [1]
+        cluster.brokers[2] = nil
         refresh([])
         #expect(client.metadata.leader(of: partition) == NodeId(2) && client.metadata.broker(NodeId(2)) == nil)
         let found = Box<Result<[FetchedRecords], ClientError>>()
-        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], bytesMax: 1000) {
+        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], maxBytes: 1000) {
             found.values.append($0)
         }
-        #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(5)) { !found.values.isEmpty })
         #expect(try found.only?.get().map(\.next) == [Offset(8)])
     }
 
-    @Test func `open transactions are asked of the new leader when the old one has stopped`() throws {
+    @Test func `DescribeProducers is retried on the new leader when the old one stops`() throws {
         stopLeader(at: DescribeProducersRequest.self)
         cluster.brokers[1]?.on(DescribeProducersRequest.self) { request, _ in
-            .answer(
+            .respond(
                 DescribeProducersResponse {
                     $0.topics = [
                         DescribeProducersResponse.TopicResponse {
@@ -171,7 +176,7 @@ import WireProtocol
         client.refreshMetadata(topics: ["t"], deadline: client.loop.now + .seconds(10)) { _ in
             Admin(client, timeout: .seconds(30)).openTransactions(in: [partition]) { found.values.append($0) }
         }
-        #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(5)) { !found.values.isEmpty })
         #expect(try found.only?.get().map(\.start) == [Offset(3)])
     }
 
@@ -187,28 +192,28 @@ import WireProtocol
         }
     }
 
-    @Test func `a broker that takes connections and says nothing is passed over`() {
+    @Test func `a broker that accepts connections but never responds is skipped`() {
         // At first the client knows only the address of broker 1, and then broker 1 stalls.
         let client = cluster.client()
         let known = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: ["t"], deadline: client.loop.now + .seconds(10)) { known.values.append($0) }
-        #expect(cluster.world.loop.pass { !known.values.isEmpty })
+        #expect(cluster.world.loop.advance { !known.values.isEmpty })
         cluster.brokers[1]?.on(MetadataRequest.self) { _, _ in .silence }
         let found = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: ["t"], deadline: client.loop.now + .seconds(10)) { found.values.append($0) }
-        #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance(upTo: .seconds(5)) { !found.values.isEmpty })
         guard case .success? = found.only else { return #expect(Bool(false), "\(found.values)") }
     }
 
-    @Test func `when all known brokers are gone the bootstrap addresses are asked again`() {
+    @Test func `the client bootstraps again when all known brokers are down`() {
         let client = cluster.client { $0.bootstrap = [cluster.world.address(1), cluster.world.address(9)] }
         let known = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: ["t"], deadline: client.loop.now + .seconds(10)) { known.values.append($0) }
-        #expect(cluster.world.loop.pass { !known.values.isEmpty })
+        #expect(cluster.world.loop.advance { !known.values.isEmpty })
         for broker in cluster.brokers.values { broker.isDown = true }
         let fresh = FakeBroker()
         fresh.on(MetadataRequest.self) { _, _ in
-            .answer(
+            .respond(
                 MetadataResponse {
                     $0.clusterId = "fake"
                     $0.brokers = [
@@ -224,7 +229,7 @@ import WireProtocol
         for connection in cluster.world.network.connections { connection.hangUp() }
         let found = Box<Result<ClusterMetadata, ClientError>>()
         client.refreshMetadata(topics: [], deadline: client.loop.now + .seconds(10)) { found.values.append($0) }
-        #expect(cluster.world.loop.pass { !found.values.isEmpty })
+        #expect(cluster.world.loop.advance { !found.values.isEmpty })
         #expect(client.metadata.brokers.map(\.id) == [NodeId(9)])
     }
 }

@@ -1,4 +1,4 @@
-// The promises of a producer: batches, order, retries, producer id, limits.
+// Tests the producer: batching, ordering, retries, idempotence and limits.
 
 import Basics
 import Bytes
@@ -28,12 +28,12 @@ import WireProtocol
     private func flush(_ producer: Producer, _ cluster: FakeCluster) -> Bool {
         var isDone = false
         producer.flush { isDone = true }
-        return cluster.world.loop.pass { isDone }
+        return cluster.world.loop.advance { isDone }
     }
 
-    @Test func `records are gathered in one batch and told their offsets`() throws {
+    @Test func `records are batched and each delivery reports its offset`() throws {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let texts = (0..<100).map { "record \($0)" }
         let boxes = send(texts, producer)
         #expect(flush(producer, cluster))
@@ -45,13 +45,13 @@ import WireProtocol
 
     @Test func `a batch waits for more until it lingered long enough`() {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings { $0.linger = .milliseconds(50) })
+        let producer = Producer(cluster.client(), settings: settings { $0.linger = .milliseconds(50) })
         _ = send(["a"], producer)
-        cluster.world.loop.pass(.milliseconds(20))
+        cluster.world.loop.advance(.milliseconds(20))
         _ = send(["b"], producer)
-        cluster.world.loop.pass(.milliseconds(29))
+        cluster.world.loop.advance(.milliseconds(29))
         #expect(cluster.produceRequests.isEmpty)
-        cluster.world.loop.pass(.milliseconds(1))
+        cluster.world.loop.advance(.milliseconds(1))
         #expect(cluster.values() == ["a", "b"] && cluster.logs[0].count == 1)
     }
 
@@ -59,20 +59,20 @@ import WireProtocol
         let cluster = FakeCluster()
         let producer = Producer(
             cluster.client(),
-            settings {
+            settings: settings {
                 $0.linger = .seconds(60)
                 $0.batchBytes = 1000
             })
         _ = send((0..<30).map { String(repeating: "x", count: 90) + "\($0)" }, producer)
-        cluster.world.loop.pass(.seconds(1))
+        cluster.world.loop.advance(.seconds(1))
         #expect(cluster.logs[0].count >= 3)
         #expect(cluster.logs[0].allSatisfy { $0.bytes.count <= 1000 })
     }
 
     @Test(arguments: [CompressionType.none, .gzip, .snappy, .lz4, .zstd])
-    func `every codec arrives`(codec: CompressionType) {
+    func `records are delivered with every codec`(codec: CompressionType) {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings { $0.compression = codec })
+        let producer = Producer(cluster.client(), settings: settings { $0.compression = codec })
         let texts = (0..<50).map { "the same again and again \($0 % 3)" }
         _ = send(texts, producer)
         #expect(flush(producer, cluster))
@@ -82,7 +82,7 @@ import WireProtocol
 
     @Test func `a batch whose leader moved goes to the new one`() throws {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         _ = send(["a"], producer)
         #expect(flush(producer, cluster))
         cluster.leaders = [2]
@@ -93,10 +93,10 @@ import WireProtocol
         #expect(cluster.brokers[2]?.count(.produce) == 1)
     }
 
-    @Test func `retriable refusals are repeated in order`() {
+    @Test func `retriable errors are retried until every record is stored once`() {
         let cluster = FakeCluster()
         cluster.produceErrors = [.notEnoughReplicas, .requestTimedOut, .none, .notEnoughReplicas]
-        let producer = Producer(cluster.client(), settings { $0.batchBytes = 200 })
+        let producer = Producer(cluster.client(), settings: settings { $0.batchBytes = 200 })
         let texts = (0..<20).map { "number \($0) " + String(repeating: "x", count: 60) }
         let boxes = send(texts, producer)
         #expect(flush(producer, cluster))
@@ -104,10 +104,10 @@ import WireProtocol
         #expect(Set(cluster.values()) == Set(texts) && cluster.values().count == texts.count)
     }
 
-    @Test func `a refusal for good is told and not repeated`() {
+    @Test func `a non-retriable error is reported and not retried`() {
         let cluster = FakeCluster()
         cluster.produceErrors = [.invalidTimestamp]
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let boxes = send(["a", "b"], producer)
         #expect(flush(producer, cluster))
         for box in boxes {
@@ -119,10 +119,10 @@ import WireProtocol
         #expect(cluster.produceRequests.count == 1)
     }
 
-    @Test func `delivery is given up after its time`() {
+    @Test func `a record fails after the delivery timeout`() {
         let cluster = FakeCluster()
         cluster.produceErrors = Array(repeating: .notEnoughReplicas, count: 1000)
-        let producer = Producer(cluster.client(), settings { $0.deliveryTimeout = .seconds(5) })
+        let producer = Producer(cluster.client(), settings: settings { $0.deliveryTimeout = .seconds(5) })
         let boxes = send(["a"], producer)
         #expect(flush(producer, cluster))
         guard case .timedOut? = boxes[0].only?.failure else {
@@ -132,10 +132,10 @@ import WireProtocol
         #expect(producer.bufferedBytes == 0)
     }
 
-    @Test func `failed records without a handler are told of, whoever else is in their batch`() {
+    @Test func `failed records without a callback are reported to onFailure`() {
         let cluster = FakeCluster()
         cluster.produceErrors = [.invalidTimestamp]
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let failures = Box<FailedRecords>()
         producer.onFailure = { failures.values.append($0) }
         let handled = Box<Result<Delivery, ClientError>>()
@@ -149,24 +149,24 @@ import WireProtocol
         #expect(failures.only?.count == 2 && failures.only?.firstTag == 2)
     }
 
-    @Test func `a topic that the asked broker has not heard of yet is waited for`() throws {
+    @Test func `the producer waits for a new topic to appear in the metadata`() throws {
         let cluster = FakeCluster()
         cluster.knownAt = cluster.world.loop.now + .milliseconds(700)
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let boxes = send(["a"], producer)
         #expect(flush(producer, cluster))
         #expect(try boxes[0].only?.get().offset == .zero)
     }
 
     @Test(arguments: [1, 2])
-    func `an unknown topic is told, at once where no other broker can know of it`(brokers: Int) {
+    func `an unknown topic is reported, immediately in a single-broker cluster`(brokers: Int) {
         let cluster = FakeCluster()
         if brokers == 1 { cluster.brokers[2] = nil }
         let begun = cluster.world.loop.now
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let box = Box<Result<Delivery, ClientError>>()
         producer.send(ProducerRecord("a"), to: "nowhere") { box.values.append($0) }
-        #expect(cluster.world.loop.pass { box.only != nil })
+        #expect(cluster.world.loop.advance { box.only != nil })
         #expect((cluster.world.loop.now - begun >= .seconds(1)) == (brokers == 2))
         guard case .refused(.unknownTopicOrPartition, _)? = box.only?.failure else {
             Issue.record("\(String(describing: box.only))")
@@ -176,7 +176,7 @@ import WireProtocol
 
     @Test func `a partition that the topic does not have is refused`() {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings())
+        let producer = Producer(cluster.client(), settings: settings())
         let box = Box<Result<Delivery, ClientError>>()
         producer.send(ProducerRecord("a", partition: 9), to: "t") { box.values.append($0) }
         cluster.world.loop.run()
@@ -188,7 +188,7 @@ import WireProtocol
 
     @Test func `with acks 0 nothing is waited for`() throws {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings { $0.acks = 0 })
+        let producer = Producer(cluster.client(), settings: settings { $0.acks = 0 })
         let boxes = send(["a", "b"], producer)
         #expect(flush(producer, cluster))
         #expect(try boxes[0].only?.get().offset == Offset.none)
@@ -196,23 +196,23 @@ import WireProtocol
         #expect(cluster.values() == ["a", "b"])
     }
 
-    @Test func `memory is bounded and comes back`() {
+    @Test func `buffer memory is bounded and released`() {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings { $0.bufferBytes = 1000 })
+        let producer = Producer(cluster.client(), settings: settings { $0.bufferBytes = 1000 })
         _ = send([String(repeating: "x", count: 1000)], producer)
         #expect(producer.isFull)
         let refused = send(["y"], producer)
-        var hasRoom = false
-        producer.whenRoom { hasRoom = true }
+        var hasCapacity = false
+        producer.whenCapacityAvailable { hasCapacity = true }
         cluster.world.loop.run()
         #expect(refused[0].only?.failure == .bufferFull)
-        #expect(cluster.world.loop.pass { hasRoom })
+        #expect(cluster.world.loop.advance { hasCapacity })
         #expect(!producer.isFull)
     }
 
-    @Test func `records without a key change their partition with each batch, those with one never`() {
+    @Test func `keyless records switch partitions per batch, and keyed records do not`() {
         let cluster = FakeCluster(partitions: 4)
-        let producer = Producer(cluster.client(), settings { $0.batchBytes = 500 })
+        let producer = Producer(cluster.client(), settings: settings { $0.batchBytes = 500 })
         for number in 0..<200 { producer.send(ProducerRecord("value \(number)"), to: "t") }
         for number in 0..<40 { producer.send(ProducerRecord("keyed \(number)", key: "foobar"), to: "t") }
         #expect(flush(producer, cluster))
@@ -224,11 +224,11 @@ import WireProtocol
 
     // MARK: Producer id
 
-    @Test func `with an identity a batch whose answer was lost is stored once`() throws {
+    @Test func `an idempotent batch is stored once when its response is lost`() throws {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
         cluster.hangUps = [.after]
-        let producer = Producer(cluster.client(), settings { $0.idempotence = .required })
+        let producer = Producer(cluster.client(), settings: settings { $0.idempotence = .required })
         let boxes = send(["a", "b"], producer)
         #expect(flush(producer, cluster))
         #expect(cluster.produceRequests.count == 2)
@@ -239,7 +239,7 @@ import WireProtocol
     @Test func `sequence numbers go on from batch to batch`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
-        let producer = Producer(cluster.client(), settings { $0.idempotence = .automatic })
+        let producer = Producer(cluster.client(), settings: settings { $0.idempotence = .automatic })
         for round in 0..<3 {
             _ = send((0..<round + 1).map { "\($0)" }, producer)
             #expect(flush(producer, cluster))
@@ -248,11 +248,11 @@ import WireProtocol
         #expect(Set(cluster.logs[0].map(\.header.producerId)) == [101])
     }
 
-    @Test func `after a batch that was given up a new identity begins`() {
+    @Test func `a permanently failed batch triggers a new producer ID`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
         cluster.produceErrors = [.invalidTimestamp]
-        let producer = Producer(cluster.client(), settings { $0.idempotence = .required })
+        let producer = Producer(cluster.client(), settings: settings { $0.idempotence = .required })
         _ = send(["a"], producer)
         #expect(flush(producer, cluster))
         _ = send(["b"], producer)
@@ -261,12 +261,12 @@ import WireProtocol
         #expect(cluster.logs[0].map(\.header.baseSequence) == [0])
     }
 
-    @Test func `what was numbered behind a batch that is refused for good is numbered anew`() {
+    @Test func `batches after a permanently failed batch get new sequence numbers`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
         let producer = Producer(
             cluster.client(),
-            settings {
+            settings: settings {
                 $0.idempotence = .required
                 $0.batchBytes = 200
             })
@@ -280,13 +280,13 @@ import WireProtocol
         #expect(cluster.logs[0].map(\.header.baseSequence) == [0, 0])
     }
 
-    @Test func `what waits behind a first batch that is refused for good is numbered anew`() {
+    @Test func `batches queued after a failed first batch get new sequence numbers`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
         cluster.produceErrors = [.invalidTimestamp, .requestTimedOut]
         let producer = Producer(
             cluster.client(),
-            settings {
+            settings: settings {
                 $0.idempotence = .required
                 $0.batchBytes = 200
             })
@@ -296,12 +296,12 @@ import WireProtocol
         #expect(cluster.logs[0].map(\.header.producerId) == [102] && cluster.logs[0].map(\.header.baseSequence) == [0])
     }
 
-    @Test func `what may be stored keeps its number when a later batch is refused for good`() {
+    @Test func `a possibly stored batch keeps its sequence when a later batch fails`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
         let producer = Producer(
             cluster.client(),
-            settings {
+            settings: settings {
                 $0.idempotence = .required
                 $0.batchBytes = 200
             })
@@ -312,16 +312,17 @@ import WireProtocol
         #expect(flush(producer, cluster))
         #expect(boxes.map { $0.only?.isSuccess } == [true, false, true])
         let stored = cluster.logs[0].filter { $0.header.producerId == 101 }
-        #expect(stored.map(\.header.baseSequence) == [0, 1], "a copy of it that was stored is known again by its number")
+        #expect(
+            stored.map(\.header.baseSequence) == [0, 1], "a copy of it that was stored is known again by its number")
     }
 
-    @Test func `a broker without producer ids is written to without, unless they are required`() {
+    @Test func `without InitProducerId support, idempotence is disabled unless required`() {
         let cluster = FakeCluster()
-        let producer = Producer(cluster.client(), settings { $0.idempotence = .automatic })
+        let producer = Producer(cluster.client(), settings: settings { $0.idempotence = .automatic })
         _ = send(["a"], producer)
         #expect(flush(producer, cluster))
         #expect(cluster.logs[0].map(\.header.producerId) == [-1])
-        let strict = Producer(cluster.client(), settings { $0.idempotence = .required })
+        let strict = Producer(cluster.client(), settings: settings { $0.idempotence = .required })
         let boxes = send(["b"], strict)
         #expect(flush(strict, cluster))
         #expect(boxes[0].only?.failure == .channel(.unsupported(.initProducerId)))

@@ -1,4 +1,4 @@
-// The promises of a member of a share group: what it sends, what it does with each error, and which records its owner has.
+// Tests the share consumer: its requests, its error handling, and the records it delivers to the application.
 
 import Basics
 import Bytes
@@ -13,7 +13,7 @@ import WireProtocol
     private var loop: ManualLoop { cluster.world.loop }
 
     /// Records the events of a member.
-    private final class Story {
+    private final class ShareEventRecorder {
         var records: [AcquiredRecords] = []
         var rejected: [ClosedRange<Int64>] = []
         var lost: [ClosedRange<Int64>] = []
@@ -22,17 +22,19 @@ import WireProtocol
         var values: [String] { records.flatMap { $0.read().items.map { $0.record.value?.string ?? "" } } }
     }
 
-    private func member(_ story: Story, _ fill: (inout ShareConsumerSettings) -> Void = { _ in }) -> ShareConsumer {
+    private func member(_ recorder: ShareEventRecorder, _ fill: (inout ShareConsumerSettings) -> Void = { _ in })
+        -> ShareConsumer
+    {
         var settings = ShareConsumerSettings(group: "g", topics: ["t"])
-        settings.recordsMax = 4
+        settings.maxRecords = 4
         fill(&settings)
-        let consumer = ShareConsumer(cluster.client(), settings)
+        let consumer = ShareConsumer(cluster.client(), settings: settings)
         consumer.onEvent = { event in
             switch event {
-            case .records(let records): story.records.append(records)
-            case .rejected(_, let offsets, _): story.rejected += offsets
-            case .lost(_, let offsets): story.lost += offsets
-            case .failed(let error): story.failure = error
+            case .records(let records): recorder.records.append(records)
+            case .rejected(_, let offsets, _): recorder.rejected += offsets
+            case .lost(_, let offsets): recorder.lost += offsets
+            case .failed(let error): recorder.failure = error
             case .assigned, .retrying: break
             }
         }
@@ -40,124 +42,128 @@ import WireProtocol
         return consumer
     }
 
-    private func acknowledgeAll(_ story: Story, _ consumer: ShareConsumer, _ type: AcknowledgementType = .accept) {
-        for records in story.records { for range in records.ranges { consumer.acknowledge(records.id, range.offsets, type) } }
+    private func acknowledgeAll(
+        _ recorder: ShareEventRecorder, _ consumer: ShareConsumer, _ type: AcknowledgementType = .accept
+    ) {
+        for records in recorder.records {
+            for range in records.ranges { consumer.acknowledge(records.id, offsets: range.offsets, type: type) }
+        }
     }
 
-    @Test func `acknowledgements go with the next fetch, and the end leaves no session and no member`() throws {
+    @Test func `acks piggyback on the next fetch, and close ends the session and membership`() throws {
         let shares = FakeShares(cluster, records: 6)
-        let story = Story()
-        let consumer = member(story)
-        #expect(loop.pass { story.records.count == 1 })
-        #expect(story.values == ["0", "1", "2", "3"] && story.records[0].ranges[0].deliveryCount == 1)
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder)
+        #expect(loop.advance { recorder.records.count == 1 })
+        #expect(recorder.values == ["0", "1", "2", "3"] && recorder.records[0].ranges[0].deliveryCount == 1)
         #expect(shares.epochs == ["1:0"])
-        acknowledgeAll(story, consumer)
-        #expect(loop.pass { story.records.count == 2 })
+        acknowledgeAll(recorder, consumer)
+        #expect(loop.advance { recorder.records.count == 2 })
         #expect(shares.epochs.prefix(2) == ["1:0", "1:1"])
         #expect(shares.outcomes == [0: .accept, 1: .accept, 2: .accept, 3: .accept])
-        consumer.acknowledge(story.records[1].id, 4...4, .reject)
+        consumer.acknowledge(recorder.records[1].id, offsets: 4...4, type: .reject)
         var isClosed = false
         consumer.close(deadline: loop.now + .seconds(5)) { result in
             if case .success = result { isClosed = true }
         }
-        #expect(loop.pass { isClosed })
+        #expect(loop.advance { isClosed })
         #expect(shares.epochs.last == "1:-1" && shares.outcomes[4] == .reject && shares.outcomes[5] == nil)
         #expect(shares.heartbeats.map(\.memberEpoch) == [0, -1])
     }
 
-    @Test func `no more records come than the limit allows, and acknowledgements do not wait for a fetch`() throws {
+    @Test func `the record limit is respected, and acks do not wait for a fetch`() throws {
         let shares = FakeShares(cluster, records: 10)
-        let story = Story()
-        let consumer = member(story) { $0.isExact = true }
-        #expect(loop.pass { story.records.count == 1 })
-        loop.pass(.seconds(3))
-        #expect(story.values.count == 4 && consumer.heldCount == 4)
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder) { $0.isExact = true }
+        #expect(loop.advance { recorder.records.count == 1 })
+        loop.advance(.seconds(3))
+        #expect(recorder.values.count == 4 && consumer.unackedCount == 4)
         consumer.setLimit(3)
-        consumer.acknowledge(story.records[0].id, 1...1, .release)
-        #expect(loop.pass(upTo: .seconds(1)) { shares.outcomes == [1: .release] })
-        #expect(story.records.count == 1)
-        consumer.acknowledge(story.records[0].id, 0...3, .accept)
-        #expect(loop.pass { story.records.count == 2 })
+        consumer.acknowledge(recorder.records[0].id, offsets: 1...1, type: .release)
+        #expect(loop.advance(upTo: .seconds(1)) { shares.outcomes == [1: .release] })
+        #expect(recorder.records.count == 1)
+        consumer.acknowledge(recorder.records[0].id, offsets: 0...3, type: .accept)
+        #expect(loop.advance { recorder.records.count == 2 })
         #expect(shares.fetches.last?.maxRecords == 3 && shares.fetches.last?.shareAcquireMode == 1)
         #expect(shares.outcomes == [0: .accept, 1: .release, 2: .accept, 3: .accept])
     }
 
-    @Test func `a session that the broker has forgotten takes its records along, and a new one begins`() throws {
+    @Test func `a lost share session loses its records and a new session starts`() throws {
         let shares = FakeShares(cluster, records: 8)
-        let story = Story()
-        let consumer = member(story)
-        #expect(loop.pass { story.records.count == 1 })
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder)
+        #expect(loop.advance { recorder.records.count == 1 })
         shares.sessionError = .shareSessionNotFound
-        consumer.acknowledge(story.records[0].id, 0...1, .accept)
-        #expect(loop.pass { story.records.count == 2 })
-        #expect(story.rejected == [0...1] && story.lost == [2...3] && story.records[0].lock.isLost)
+        consumer.acknowledge(recorder.records[0].id, offsets: 0...1, type: .accept)
+        #expect(loop.advance { recorder.records.count == 2 })
+        #expect(recorder.rejected == [0...1] && recorder.lost == [2...3] && recorder.records[0].lock.isLost)
         #expect(shares.epochs.suffix(2) == ["1:1", "1:0"])
         // The locks of these records have ended.
-        consumer.acknowledge(story.records[0].id, 2...3, .accept)
-        acknowledgeAll(story, consumer)
-        loop.pass(.seconds(1))
+        consumer.acknowledge(recorder.records[0].id, offsets: 2...3, type: .accept)
+        acknowledgeAll(recorder, consumer)
+        loop.advance(.seconds(1))
         #expect(Set(shares.outcomes.keys) == [4, 5, 6, 7])
     }
 
-    @Test func `an acknowledgement that a broker could not store is sent again, and a commit waits for it`() throws {
+    @Test func `an ack that the broker could not store is retried, and commit waits for it`() throws {
         let shares = FakeShares(cluster, records: 4)
-        let story = Story()
-        let consumer = member(story)
-        #expect(loop.pass { story.records.count == 1 })
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder)
+        #expect(loop.advance { recorder.records.count == 1 })
         shares.acknowledgeErrors = [.coordinatorNotAvailable, .coordinatorNotAvailable, .none, .invalidRecordState]
-        consumer.acknowledge(story.records[0].id, 0...0, .accept)
+        consumer.acknowledge(recorder.records[0].id, offsets: 0...0, type: .accept)
         var results: [Bool] = []
         let commit = { consumer.commit { results.append((try? $0.get()) != nil) } }
         commit()
-        #expect(loop.pass { results == [true] })
-        #expect(shares.outcomes == [0: .accept] && story.rejected.isEmpty)
-        consumer.acknowledge(story.records[0].id, 1...2, .accept)
+        #expect(loop.advance { results == [true] })
+        #expect(shares.outcomes == [0: .accept] && recorder.rejected.isEmpty)
+        consumer.acknowledge(recorder.records[0].id, offsets: 1...2, type: .accept)
         commit()
-        #expect(loop.pass { results == [true, false] })
-        #expect(story.rejected == [1...2])
+        #expect(loop.advance { results == [true, false] })
+        #expect(recorder.rejected == [1...2])
         commit()
-        #expect(loop.pass { results == [true, false, true] })
+        #expect(loop.advance { results == [true, false, true] })
     }
 
-    @Test func `locks are renewed while the owner works, but not for ever`() throws {
+    @Test func `locks are renewed during processing up to a time limit`() throws {
         let shares = FakeShares(cluster, records: 2)
         shares.lockTimeoutMs = 10_000
-        let story = Story()
-        let consumer = member(story) { $0.holdMax = .seconds(60) }
-        #expect(loop.pass { story.records.count == 1 })
-        consumer.acknowledge(story.records[0].id, 0...0, .accept)
-        loop.pass(.seconds(55))
-        #expect(story.lost.isEmpty && shares.renewals >= 9)
-        #expect(loop.pass(upTo: .seconds(20)) { story.lost == [1...1] })
-        #expect(consumer.heldCount == 0)
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder) { $0.maxHold = .seconds(60) }
+        #expect(loop.advance { recorder.records.count == 1 })
+        consumer.acknowledge(recorder.records[0].id, offsets: 0...0, type: .accept)
+        loop.advance(.seconds(55))
+        #expect(recorder.lost.isEmpty && shares.renewals >= 9)
+        #expect(loop.advance(upTo: .seconds(20)) { recorder.lost == [1...1] })
+        #expect(consumer.unackedCount == 0)
     }
 
-    @Test func `the member follows the leader, and keeps its place in the group when it was removed`() throws {
+    @Test func `the member follows a leader change and rejoins after removal`() throws {
         let shares = FakeShares(cluster, records: 8)
-        let story = Story()
-        let consumer = member(story)
-        #expect(loop.pass { story.records.count == 1 })
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder)
+        #expect(loop.advance { recorder.records.count == 1 })
         cluster.leaders = [2]
         shares.heartbeatErrors = [.unknownMemberId]
-        acknowledgeAll(story, consumer)
-        #expect(loop.pass { story.records.count > 1 })
+        acknowledgeAll(recorder, consumer)
+        #expect(loop.advance { recorder.records.count > 1 })
         #expect(shares.epochs.contains("2:0"))
-        loop.pass(.seconds(10))
+        loop.advance(.seconds(10))
         #expect(shares.heartbeats.map(\.memberEpoch).prefix(3) == [0, 1, 0])
-        #expect(Set(shares.heartbeats.map(\.memberId)).count == 1 && story.failure == nil)
+        #expect(Set(shares.heartbeats.map(\.memberId)).count == 1 && recorder.failure == nil)
     }
 
-    @Test func `a member without the right to read says so and ends`() throws {
+    @Test func `a member without read permission reports the error and closes`() throws {
         let shares = FakeShares(cluster, records: 1)
         shares.fetchErrors = [.topicAuthorizationFailed]
-        let story = Story()
-        let consumer = member(story)
-        #expect(loop.pass { story.failure != nil })
-        #expect("\(String(describing: story.failure))".contains("t-0"))
+        let recorder = ShareEventRecorder()
+        let consumer = member(recorder)
+        #expect(loop.advance { recorder.failure != nil })
+        #expect("\(String(describing: recorder.failure))".contains("t-0"))
         #expect(consumer.isClosed && shares.heartbeats.last?.memberEpoch == -1)
     }
 
-    @Test func `only acquired offsets count, and those without a record are gaps`() {
+    @Test func `only acquired offsets are returned, and those without a record are gaps`() {
         let lock = RecordLock()
         let bytes = FakeShares.batch(from: 0, count: 5).array + FakeShares.batch(from: 8, count: 2).array
         var damaged = FakeShares.batch(from: 10, count: 3).array

@@ -1,4 +1,4 @@
-// The duties of a static member that leads its group, and restarts.
+// Tests a static member that restarts while it is the group leader.
 
 import Basics
 import Client
@@ -16,7 +16,7 @@ import WireProtocol
         var joins = 0
         broker.on(JoinGroupRequest.self) { request, _ in
             joins += 1
-            return .answer(
+            return .respond(
                 JoinGroupResponse {
                     $0.generationId = 1
                     $0.protocolType = "consumer"
@@ -39,13 +39,13 @@ import WireProtocol
         settings.reset = .earliest
         // A cooperative leader that came back starts a rebalance after this time anyway.
         settings.rebalanceTimeout = .seconds(3000)
-        let consumer = GroupConsumer(cluster.client(), settings)
+        let consumer = GroupConsumer(cluster.client(), settings: settings)
         consumer.start()
-        #expect(loop.pass { coordinator.positions.count == 2 })
-        loop.pass(.seconds(700))
+        #expect(loop.advance { coordinator.positions.count == 2 })
+        loop.advance(.seconds(700))
         #expect(joins == 1)
         cluster.leaders.append(1)
-        #expect(loop.pass { joins == 2 })
+        #expect(loop.advance { joins == 2 })
         consumer.close(deadline: loop.now) {}
     }
 }

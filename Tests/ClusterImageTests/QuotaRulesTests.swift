@@ -1,4 +1,4 @@
-// The index of quotas against a plain list of the records that are in force.
+// Compares the quota index with a reference list of the effective quota records.
 
 import Basics
 import ClusterImage
@@ -19,7 +19,7 @@ private struct QuotaList {
         entries.first { $0.names == names && $0.key == key }?.value
     }
 
-    /// What a client has, in the order that Kafka documents.
+    /// A client's quota, by Kafka's documented precedence.
     func limit(_ key: String, user: String, id: String) -> Double? {
         let user: [String: String?] = ["user": user]
         let anyUser: [String: String?] = ["user": nil]
@@ -38,7 +38,8 @@ private struct QuotaList {
     private static let names: [String?] = [nil, "a", "b", "a,client-id=b"]
 
     private func record(_ random: inout SeededRandom) -> ClientQuotaRecord {
-        let types = [["user"], ["client-id"], ["user", "client-id"], ["client-id", "user"]].randomElement(using: &random) ?? []
+        let types =
+            [["user"], ["client-id"], ["user", "client-id"], ["client-id", "user"]].randomElement(using: &random) ?? []
         return ClientQuotaRecord {
             $0.entity = types.map { type in
                 ClientQuotaRecord.EntityData {
@@ -55,7 +56,8 @@ private struct QuotaList {
     @Test func `a client has the limit that the first match in a plain list gives`() {
         for seed in UInt64(1)...100 {
             var random = SeededRandom(seed: seed)
-            var (rules, list) = (QuotaRules(), QuotaList())
+            var rules = QuotaRules()
+            var list = QuotaList()
             for _ in 0..<Int.random(in: 0...15, using: &random) {
                 let record = record(&random)
                 rules.apply(record)
@@ -64,8 +66,10 @@ private struct QuotaList {
                     #expect(rules.isLimited(kind) == list.entries.contains { $0.key == kind.rawValue })
                     for user in ["a", "b", "c"] {
                         for id in ["a", "b", "c", ""] {
-                            let match = rules.match(kind, QuotaClient(user: user, clientId: id))
-                            #expect(match?.limit == list.limit(kind.rawValue, user: user, id: id), "seed \(seed): \(user), \(id)")
+                            let match = rules.match(kind, client: QuotaClient(user: user, clientId: id))
+                            #expect(
+                                match?.limit == list.limit(kind.rawValue, user: user, id: id),
+                                "seed \(seed): \(user), \(id)")
                         }
                     }
                 }
@@ -92,13 +96,13 @@ private struct QuotaList {
         return rules
     }
 
-    @Test func `the clients of a user share its quota, and each user has a default quota alone`() {
+    @Test func `a user's clients share its quota, and the default quota is per user`() {
         let rules = Self.rules([
             (["user": "a"], .fetch, 1), (["user": nil], .fetch, 2), (["client-id": "x"], .produce, 3),
             (["user": "a", "client-id": nil], .produce, 4),
         ])
         func sharing(_ kind: QuotaKind, _ user: String, _ id: String) -> QuotaClient? {
-            rules.match(kind, QuotaClient(user: user, clientId: id))?.sharedBy
+            rules.match(kind, client: QuotaClient(user: user, clientId: id))?.sharedBy
         }
         #expect(sharing(.fetch, "a", "x") == sharing(.fetch, "a", "y"))
         #expect(sharing(.fetch, "b", "x") == sharing(.fetch, "b", "y"))
@@ -108,7 +112,7 @@ private struct QuotaList {
         #expect(sharing(.produce, "b", "y") == nil)
     }
 
-    @Test func `an address has its limit however it is written`() {
+    @Test func `an IP quota applies to every notation of the address`() {
         let rules = Self.rules([
             (["ip": "10.0.0.1"], .connection, 1), (["ip": "::1"], .connection, 2), (["ip": nil], .connection, 3),
         ])
@@ -117,7 +121,7 @@ private struct QuotaList {
         }
     }
 
-    @Test func `a filter finds what Kafka's finds`() {
+    @Test func `filters match as in Kafka`() {
         let rules = Self.rules([
             (["user": "a"], .fetch, 1), (["user": nil], .fetch, 2), (["user": "a", "client-id": "x"], .fetch, 3),
             (["client-id": "x"], .fetch, 4), (["ip": "10.0.0.1"], .connection, 5),
@@ -147,7 +151,8 @@ private struct QuotaList {
         #expect(found([("user", 2, nil), ("client-id", 0, "x")], strict: true) == [3])
         #expect(found([("ip", 2, nil)]) == [5])
         for wrong: [(String, Int8, String?)] in [
-            [("", 0, "a")], [("group", 0, "a")], [("user", 0, nil)], [("user", 1, "a")], [("user", 2, "a")], [("user", 3, nil)],
+            [("", 0, "a")], [("group", 0, "a")], [("user", 0, nil)], [("user", 1, "a")], [("user", 2, "a")],
+            [("user", 3, nil)],
             [("user", 2, nil), ("user", 2, nil)], [("ip", 2, nil), ("user", 2, nil)],
         ] {
             #expect(found(wrong) == nil, "\(wrong)")

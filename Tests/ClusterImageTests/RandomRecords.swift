@@ -1,4 +1,5 @@
-// Metadata records at random: of every kind that changes the image, on few enough topics and nodes that they meet.
+// Generates random metadata records of every type that changes the image, on few enough topics and nodes that they
+// interact.
 
 import Basics
 import Bytes

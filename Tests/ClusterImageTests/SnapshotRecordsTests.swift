@@ -1,5 +1,4 @@
-// The image as records: nothing that a snapshot must hold is lost on the way, for images made at random and for those
-// that Kafka wrote.
+// Tests that converting an image to snapshot records is lossless, for random images and for snapshots written by Kafka.
 
 import Basics
 import Bytes
@@ -29,7 +28,7 @@ import WireProtocol
         }
     }
 
-    @Test func `records of a transaction that has not ended are no part of the image`() {
+    @Test func `records of an open transaction are not in the image`() {
         var image = ClusterImage(clusterId: "c")
         image.replay(.beginTransaction(BeginTransactionRecord()), at: .zero)
         image.replay(.topic(TopicRecord { $0.name = "t" }), at: Offset(1))
@@ -39,14 +38,14 @@ import WireProtocol
     }
 
     @Test(arguments: ["data-clean", "data-crashed", "metadata-cluster"])
-    func `snapshots of Kafka come out with the records that went in`(_ archive: String) throws {
-        let folder = try GoldenFolder(archive)
+    func `Kafka snapshots round-trip`(_ archive: String) throws {
+        let directory = try GoldenDirectory(archive)
         let formatted = "/00000000000000000000-0000000000.checkpoint"
-        let snapshots = try folder.files(".checkpoint").filter { !$0.hasSuffix(formatted) }
+        let snapshots = try directory.files(".checkpoint").filter { !$0.hasSuffix(formatted) }
         #expect(snapshots.count >= 2)
         for path in snapshots {
             var image = ClusterImage(clusterId: "c")
-            let records = try folder.records(in: path)
+            let records = try directory.records(in: path)
             for record in records { image.replay(record.record, at: .none) }
             #expect(try rebuilt(image) == image, "\(path)")
             let written = image.records.map(sorted)
@@ -55,19 +54,19 @@ import WireProtocol
         }
     }
 
-    @Test func `a snapshot of Kafka and the log behind it give the image that the whole log gives`() throws {
-        let folder = try GoldenFolder("metadata-cluster")
-        let log = try folder.batches(in: try #require(try folder.files(".log").first))
+    @Test func `a Kafka snapshot plus the log tail equals a full log replay`() throws {
+        let directory = try GoldenDirectory("metadata-cluster")
+        let log = try directory.batches(in: try #require(try directory.files(".log").first))
         var whole = ClusterImage(clusterId: "c")
         var compared = 0
-        let snapshots = try folder.files(".checkpoint").map { path in
+        let snapshots = try directory.files(".checkpoint").map { path in
             (end: try #require(Int64(path.split(separator: "/").last?.prefix(20) ?? "")), path: path)
         }.filter { $0.end > 0 }
         for batch in log where !batch.header.isControl {
             let passed = whole.endOffset.rawValue...max(whole.endOffset.rawValue, batch.header.baseOffset.rawValue)
             for (end, path) in snapshots where passed.contains(end) {
                 var image = ClusterImage(clusterId: "c")
-                for record in try folder.records(in: path) { image.replay(record.record, at: .none) }
+                for record in try directory.records(in: path) { image.replay(record.record, at: .none) }
                 let isSame = image.records.map(sorted) == whole.records.map(sorted)
                 #expect(isSame, "\(path)")
                 compared += 1
@@ -79,22 +78,25 @@ import WireProtocol
         #expect(compared == snapshots.count)
     }
 
-    @Test func `the quotas of a snapshot of Kafka are in force`() throws {
-        let folder = try GoldenFolder("metadata-cluster")
+    @Test func `quotas from a Kafka snapshot apply`() throws {
+        let directory = try GoldenDirectory("metadata-cluster")
         var image = ClusterImage(clusterId: "c")
-        for record in try folder.records(in: try #require(try folder.files("1510-0000000003.checkpoint").first)) {
+        for record in try directory.records(in: try #require(try directory.files("1510-0000000003.checkpoint").first)) {
             image.replay(record.record, at: .none)
         }
         func limit(_ kind: QuotaKind, _ user: String, _ id: String) -> Double? {
-            image.quotas.match(kind, QuotaClient(user: user, clientId: id))?.limit
+            image.quotas.match(kind, client: QuotaClient(user: user, clientId: id))?.limit
         }
-        #expect(limit(.produce, "u1", "c") == 1 && limit(.produce, "u1", "d") == 1_000_000 && limit(.produce, "u2", "c") == nil)
+        #expect(
+            limit(.produce, "u1", "c") == 1 && limit(.produce, "u1", "d") == 1_000_000
+                && limit(.produce, "u2", "c") == nil)
         #expect(limit(.request, "u0", "c") == 55.5 && limit(.fetch, "u0", "c") == 2_000_000)
-        #expect(image.quotas.connectionRate(of: "127.0.0.9") == 10 && image.quotas.connectionRate(of: "127.0.0.8") == nil)
+        #expect(
+            image.quotas.connectionRate(of: "127.0.0.9") == 10 && image.quotas.connectionRate(of: "127.0.0.8") == nil)
     }
 }
 
-/// An image made anew of what would be written, with all bytes encoded and decoded.
+/// Rebuilds an image by encoding, decoding and replaying its snapshot records.
 private func rebuilt(_ image: ClusterImage) throws -> ClusterImage {
     var copy = ClusterImage(clusterId: image.clusterId)
     for record in image.records {
@@ -105,20 +107,20 @@ private func rebuilt(_ image: ClusterImage) throws -> ClusterImage {
     return copy
 }
 
-/// A record with the lists sorted whose order means nothing.
+/// Normalizes a record by sorting its unordered lists.
 private func sorted(_ record: VersionedRecord) -> VersionedRecord {
     if case .clientQuota(var quota) = record.record {
         quota.entity.sort { $0.entityType > $1.entityType }
-        return VersionedRecord(.clientQuota(quota), record.version)
+        return VersionedRecord(.clientQuota(quota), version: record.version)
     }
     guard case .registerBroker(var broker) = record.record else { return record }
     broker.features.sort { $0.name < $1.name }
     broker.endPoints.sort { $0.name < $1.name }
-    return VersionedRecord(.registerBroker(broker), record.version)
+    return VersionedRecord(.registerBroker(broker), version: record.version)
 }
 
 /// Metadata files that Kafka left, unpacked.
-private struct GoldenFolder {
+private struct GoldenDirectory {
     let path: String
 
     init(_ archive: String) throws {
@@ -133,7 +135,7 @@ private struct GoldenFolder {
     }
 
     func batches(in path: String) throws -> [RecordBatch] {
-        let file = try RealFileSystem().open(path, .read)
+        let file = try RealFileSystem().open(path, mode: .read)
         var scanner = SegmentScanner(file, offset: .zero, fileSize: try file.size())
         var batches: [RecordBatch] = []
         while let batch = try scanner.next() { batches.append(batch) }
@@ -144,7 +146,8 @@ private struct GoldenFolder {
     func records(in path: String) throws -> [VersionedRecord] {
         try batches(in: path).filter { !$0.header.isControl }.flatMap { try $0.plainRecords() }.map { _, record in
             let bytes = ByteSlice(record.value ?? [])
-            return VersionedRecord(try MetadataRecord(decoding: bytes), MetadataRecord.version(of: bytes) ?? -1)
+            return VersionedRecord(
+                try MetadataRecord(decoding: bytes), version: MetadataRecord.version(of: bytes) ?? -1)
         }
     }
 }

@@ -1,16 +1,17 @@
-// Messages that end a command have the cause, and what mends it.
+// Tests that fatal CLI errors state the cause and the fix.
 
 import Foundation
 import RunningProgram
 import Testing
 
 @Suite struct AdviceTests {
-    @Test func `a name that nothing has is answered with the one that was meant`() throws {
+    @Test func `an unknown name gets a suggestion`() throws {
         let broker = try RunningBroker(["auto.create.topics.enable=false"])
         try broker.create("shop.orders")
         #expect(try broker.martlet("consume", "shop.orders", "-g", "billings", "-e").code == 0)
         for words in [
-            ["topic", "describe", "shop.order"], ["consume", "shop.order", "-e"], ["topic", "delete", "shop.order", "-y"],
+            ["topic", "describe", "shop.order"], ["consume", "shop.order", "-e"],
+            ["topic", "delete", "shop.order", "-y"],
             ["topic", "set", "shop.order", "flush.ms=1s"], ["produce", "shop.order"], ["offsets", "shop.order"],
         ] {
             let run = try Program.run(words, variables: ["MARTLET_BROKERS": "127.0.0.1:\(broker.port)"])
@@ -26,25 +27,27 @@ import Testing
     @Test(arguments: [
         (["topic", "consume", "t"], "martlet consume"), (["topic", "produce", "t"], "martlet produce"),
         (["security", "user", "list"], "martlet user"), (["consumer-groups", "--list"], "martlet group"),
-        (["kafka-console-consumer.sh", "--topic", "t"], "martlet consume"), (["topic", "alter-config", "t"], "martlet topic set"),
+        (["kafka-console-consumer.sh", "--topic", "t"], "martlet consume"),
+        (["topic", "alter-config", "t"], "martlet topic set"),
     ])
-    func `commands of other tools are answered with ours`(words: [String], replacement: String) throws {
+    func `commands of other tools suggest the Martlet equivalent`(words: [String], replacement: String) throws {
         let run = try Program.run(words)
         #expect(run.code == 2 && run.errors.contains("; \(replacement) does that"), "\(run.errors)")
     }
 
-    @Test func `an address where nobody listens is the first word, and the way out the last`() throws {
+    @Test func `a connection error starts with the address and ends with the fix`() throws {
         let run = try Program.run(["topic", "list", "-b", "127.0.0.1:1", "--timeout", "300ms"])
-        #expect(run.code == 5 && run.errors.hasPrefix("martlet topic list: cannot connect to 127.0.0.1:1"), "\(run.errors)")
+        #expect(
+            run.code == 5 && run.errors.hasPrefix("martlet topic list: cannot connect to 127.0.0.1:1"), "\(run.errors)")
         #expect(run.errors.contains("-b HOST:PORT names another"), "\(run.errors)")
     }
 
-    @Test func `a protocol in quotation marks is refused for them`() throws {
+    @Test func `the error for a quoted protocol points out the quotes`() throws {
         let run = try Program.run(["topic", "list", "-X", "security.protocol=\"SASL_SSL\""])
         #expect(run.code == 2 && run.errors.contains("without quotation marks"), "\(run.errors)")
     }
 
-    @Test func `objects that are no records are stored as they are without the option`() throws {
+    @Test func `non-record JSON objects are stored verbatim without the option`() throws {
         let broker = try RunningBroker()
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data("{\"id\":5}\n".utf8))
         #expect(run.code == 1 && run.errors.contains("leave out --input json"), "\(run.errors)")

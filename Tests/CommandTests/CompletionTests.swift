@@ -1,4 +1,4 @@
-// The candidates of shell completion: all valid words, and no others.
+// Tests that shell completion offers exactly the valid candidates.
 
 import Foundation
 import RunningProgram
@@ -10,7 +10,7 @@ import Testing
         try candidates(words, broker)
     }
 
-    /// The completion waits half a second for a cluster, and then offers nothing. People press the key again.
+    /// Completion gives up on the cluster after half a second, so retry as a user would.
     private func offeredByCluster(_ words: String..., broker: RunningBroker? = nil) throws -> [String] {
         for _ in 0..<30 {
             let found = try candidates(words, broker)
@@ -37,11 +37,13 @@ import Testing
         #expect(try offered("nonsense", "").isEmpty)
     }
 
-    @Test func `keys of settings are offered, and the values of those that have a choice`() throws {
+    @Test func `completes setting names and enumerated values`() throws {
         #expect(try offered("topic", "set", "t", "retention.") == ["retention.bytes=", "retention.ms="])
         #expect(try offered("topic", "unset", "t", "min.ins") == ["min.insync.replicas"])
         #expect(
-            try offered("topic", "create", "t", "-c", "cleanup.policy=") == ["cleanup.policy=delete", "cleanup.policy=compact"])
+            try offered("topic", "create", "t", "-c", "cleanup.policy=") == [
+                "cleanup.policy=delete", "cleanup.policy=compact",
+            ])
         #expect(try offered("group", "set", "g", "consumer.session") == ["consumer.session.timeout.ms="])
         #expect(try offered("cluster", "set", "num.part").isEmpty)
         #expect(try offered("broker", "--set", "num.part") == ["num.partitions="])
@@ -65,14 +67,17 @@ import Testing
         #expect(try offeredByCluster("group", "reset", "readers", "u", broker: broker) == ["users"])
         #expect(try offeredByCluster("cluster", "drain", "", broker: broker) == ["1"])
         #expect(try offeredByCluster("topic", "describe", "-b", "127.0.0.1:\(broker.port)", "us") == ["users"])
-        let file = broker.folder.url.appendingPathComponent("client.properties")
+        let file = broker.directory.url.appendingPathComponent("client.properties")
         try Data("bootstrap.servers=127.0.0.1:\(broker.port)\n".utf8).write(to: file)
         #expect(try offeredByCluster("topic", "describe", "--command-config", file.path, "us") == ["users"])
-        #expect(try offeredByCluster("consume", "-X", "bootstrap.servers=127.0.0.1:\(broker.port)", "--topic", "us") == ["users"])
+        #expect(
+            try offeredByCluster("consume", "-X", "bootstrap.servers=127.0.0.1:\(broker.port)", "--topic", "us") == [
+                "users"
+            ])
         #expect(try offered("topic", "describe", "--unknown", "us", broker: broker).isEmpty)
     }
 
-    @Test func `without a broker nothing is offered and nothing is said`() throws {
+    @Test func `completion is empty and silent without a broker`() throws {
         #expect(try offered("topic", "describe", "l").isEmpty)
     }
 
@@ -80,12 +85,13 @@ import Testing
     @Test func `the bash script completes`() throws {
         let broker = try RunningBroker()
         try broker.create("logs")
-        let folder = broker.folder.url
-        let script = folder.appendingPathComponent("martlet.bash")
+        let directory = broker.directory.url
+        let script = directory.appendingPathComponent("martlet.bash")
         try Program.run(["completion", "bash"]).output.write(to: script)
-        try Data().write(to: folder.appendingPathComponent("plan.json"))
+        try Data().write(to: directory.appendingPathComponent("plan.json"))
         let lines = [
-            "topic cr", "produce t -z zs", "topic describe l", "topic set logs retention.m", "topic set logs cleanup.policy = com",
+            "topic cr", "produce t -z zs", "topic describe l", "topic set logs retention.m",
+            "topic set logs cleanup.policy = com",
             "group list --output = j", "cluster reassign --from-file pl",
             "topic describe --bootstrap-server 127.0.0.1 : \(broker.port) l",
         ]
@@ -93,12 +99,12 @@ import Testing
             "COMP_WORDS=(\(Program.url.path) \(line)); COMP_CWORD=$((${#COMP_WORDS[@]}-1));"
                 + " for try in {1..30}; do _martlet; [ -n \"${COMPREPLY[*]}\" ] && break; done; echo \"${COMPREPLY[@]}\";"
         }
-        let output = folder.appendingPathComponent("output")
+        let output = directory.appendingPathComponent("output")
         let shell = try Spawned(
             URL(fileURLWithPath: "/bin/bash"),
-            ["-c", "cd \(folder.path); source \(script.path); \(calls.joined(separator: " "))"],
+            ["-c", "cd \(directory.path); source \(script.path); \(calls.joined(separator: " "))"],
             variables: ["MARTLET_BROKERS": "127.0.0.1:\(broker.port)"], input: nil, output: output,
-            errors: folder.appendingPathComponent("errors"))
+            errors: directory.appendingPathComponent("errors"))
         #expect(shell.wait() == 0)
         #expect(
             try String(contentsOf: output, encoding: .utf8)

@@ -5,20 +5,20 @@ import RunningProgram
 import Testing
 
 @Suite struct LogCommandTests {
-    @Test func `a damaged folder is verified, repaired, and verified again`() throws {
+    @Test func `a corrupt directory is verified, repaired and verified again`() throws {
         let broker = try RunningBroker()
         try broker.create("s")
         for value in ["one", "two", "three"] {
             #expect(try broker.martlet("produce", "s", input: Data("\(value)\n".utf8)).code == 0)
         }
-        let data = broker.folder.url.appendingPathComponent("data")
+        let data = broker.directory.url.appendingPathComponent("data")
         let online = try Program.run(["log", "verify", "--online", data.path])
         #expect(online.code == 0 && online.output.isEmpty, "\(online.text)")
         let refused = try Program.run(["log", "verify", data.path])
         #expect(refused.code == 1 && refused.errors.contains("is used by a broker"))
         #expect(try Program.run(["log", "repair", data.path, "--truncate", "--execute"]).code == 1)
 
-        let copy = broker.folder.url.appendingPathComponent("copy")
+        let copy = broker.directory.url.appendingPathComponent("copy")
         try FileManager.default.copyItem(at: data, to: copy)
         let log = copy.appendingPathComponent("s-0/00000000000000000000.log")
         var bytes = try Data(contentsOf: log)
@@ -36,7 +36,9 @@ import Testing
         #expect(offer.code == 0 && offer.text.contains("--drop-damaged removes"))
         #expect(try Data(contentsOf: log) == bytes, "without --execute nothing is changed")
         let open = try Program.run(["log", "repair", copy.path, "--execute"])
-        #expect(open.code == 2 && open.text.contains("damaged-batch"), "what is damaged is said before the question: \(open.text)")
+        #expect(
+            open.code == 2 && open.text.contains("damaged-batch"),
+            "what is damaged is said before the question: \(open.text)")
         let partly = try Program.run(["log", "verify", copy.path, "/nowhere"])
         #expect(partly.code == 3 && partly.text == found.text, "\(partly.text)")
         #expect(try Program.run(["log", "repair", copy.path, "--drop-damaged", "--execute"]).code == 0)
@@ -44,7 +46,7 @@ import Testing
         #expect(try Data(contentsOf: log).count < bytes.count)
     }
 
-    @Test func `mistakes are told`() throws {
+    @Test func `usage errors are reported`() throws {
         #expect(try Program.run(["log", "verify"]).code == 2)
         #expect(try Program.run(["log", "verify", "/nowhere"]).code == 3)
         #expect(try Program.run(["log", "repair", "/nowhere"]).code == 3)

@@ -5,8 +5,9 @@ import RunningProgram
 import Testing
 
 @Suite struct MisreadOptionTests {
-    @Test(arguments: ["json", "JSON"]) func `--format json prints JSON, and other format names consume nothing`(name: String) throws
-    {
+    @Test(arguments: ["json", "JSON"]) func `--format json prints JSON, and other format names consume nothing`(
+        name: String
+    ) throws {
         let broker = try RunningBroker()
         #expect(try broker.martlet("queue", "create", "jobs").code == 0)
         #expect(try broker.martlet("queue", "publish", "jobs", input: Data("first\n".utf8)).code == 0)
@@ -29,7 +30,9 @@ import Testing
     }
 
     @Test(arguments: [("1790000000", 1), ("1790000000000", 0)])
-    func `a JSON timestamp is milliseconds, with one warning if it looks like seconds`(timestamp: String, warnings: Int) throws {
+    func `a JSON timestamp is milliseconds, with one warning if it looks like seconds`(timestamp: String, warnings: Int)
+        throws
+    {
         let broker = try RunningBroker(["log.retention.ms=-1"])
         let line = "{\"value\":\"x\",\"timestamp\":\(timestamp)}\n"
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data((line + line).utf8))

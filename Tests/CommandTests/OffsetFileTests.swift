@@ -38,8 +38,10 @@ import Testing
         let broker = try RunningBroker()
         try broker.create("t", partitions: 2)
         let lines = Data((0..<10).map { "\($0)\n" }.joined().utf8)
-        for partition in ["0", "1"] { #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0) }
-        let file = broker.folder.url.appendingPathComponent("offsets.csv")
+        for partition in ["0", "1"] {
+            #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0)
+        }
+        let file = broker.directory.url.appendingPathComponent("offsets.csv")
         let files =
             OffsetFileTests.variants.map { ($0.name, Data($0.text.utf8)) } + [
                 ("in UTF-16", OffsetFileTests.utf16(OffsetFileTests.plain))
@@ -58,7 +60,7 @@ import Testing
         #expect(try broker.martlet("produce", "t", input: Data("1\n2\n".utf8)).code == 0)
         #expect(try broker.martlet("group", "reset", group, "t", "--to-offset", "1", "--execute").code == 0)
         let saved = try broker.martlet("group", "reset", "--all-groups", "--to-current", "--export")
-        let file = broker.folder.url.appendingPathComponent("offsets.csv")
+        let file = broker.directory.url.appendingPathComponent("offsets.csv")
         try saved.output.write(to: file)
         let run = try broker.martlet("group", "reset", "--from-file", file.path, "--execute")
         #expect(run.code == 0, "\(run.errors)")
@@ -67,34 +69,38 @@ import Testing
     }
 
     @Test(arguments: [
-        ("g,t,0,1.23E+12\n", "line 1: '1.23E+12' was rounded by a spreadsheet"), ("g;t;0;1,23E+12\n", "rounded by a spreadsheet"),
+        ("g,t,0,1.23E+12\n", "line 1: '1.23E+12' was rounded by a spreadsheet"),
+        ("g;t;0;1,23E+12\n", "rounded by a spreadsheet"),
         ("g,t,0,5\ng,t,one,5\n", "line 2: 'g,t,one,5': expected [group,] topic"), ("", "the file contains no offsets"),
     ])
-    func `what is no offset is refused with its line`(text: String, reason: String) throws {
-        let folder = try TemporaryFolder()
-        let file = folder.url.appendingPathComponent("offsets.csv")
+    func `an invalid offset is rejected with its line number`(text: String, reason: String) throws {
+        let directory = try TemporaryDirectory()
+        let file = directory.url.appendingPathComponent("offsets.csv")
         try Data(text.utf8).write(to: file)
-        let run = try Program.run(["group", "reset", "g", "--from-file", file.path, "-b", "127.0.0.1:1", "--timeout", "100ms"])
+        let run = try Program.run([
+            "group", "reset", "g", "--from-file", file.path, "-b", "127.0.0.1:1", "--timeout", "100ms",
+        ])
         #expect(run.code == 2 && run.errors.contains(reason), "\(run.errors)")
     }
 
-    @Test func `letters of another encoding are not changed in silence`() throws {
-        let folder = try TemporaryFolder()
-        let file = folder.url.appendingPathComponent("offsets.csv")
+    @Test func `characters in another encoding are not silently changed`() throws {
+        let directory = try TemporaryDirectory()
+        let file = directory.url.appendingPathComponent("offsets.csv")
         try Data([0x67, 0xfc, 0x2c, 0x74, 0x2c, 0x30, 0x2c, 0x35, 0x0a]).write(to: file)
         for command in [
-            ["group", "reset", "--from-file"], ["cluster", "reassign", "--from-file"], ["topic", "delete-records", "--from-file"],
+            ["group", "reset", "--from-file"], ["cluster", "reassign", "--from-file"],
+            ["topic", "delete-records", "--from-file"],
         ] {
             let run = try Program.run(command + [file.path, "-b", "127.0.0.1:1", "--timeout", "100ms"])
             #expect(run.code == 2 && run.errors.contains("line 1 is not UTF-8"), "\(run.errors)")
         }
     }
 
-    @Test func `a plan of Windows is read, and one that is no JSON is refused with its line`() throws {
+    @Test func `a plan saved on Windows is read, and invalid JSON is rejected with its line`() throws {
         let broker = try RunningBroker()
         try broker.create("t")
         let plan = "{\"version\":1,\r\n\"partitions\":[{\"topic\":\"t\",\"partition\":0,\"replicas\":[1]}]}\r\n"
-        let file = broker.folder.url.appendingPathComponent("plan.json")
+        let file = broker.directory.url.appendingPathComponent("plan.json")
         for bytes in [Data(("\u{feff}" + plan).utf8), OffsetFileTests.utf16(plan)] {
             try bytes.write(to: file)
             let run = try broker.martlet("cluster", "reassign", "--from-file", file.path)

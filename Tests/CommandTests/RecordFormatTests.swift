@@ -13,22 +13,26 @@ import Testing
     }
 
     @Test func `bytes are encoded and times written as rpk does it`() throws {
-        let broker = try broker(#"{"key":"key","value":"a\u00e9","timestamp":1700000000123}"# + "\n" + #"{"value":null}"# + "\n")
+        let broker = try broker(
+            #"{"key":"key","value":"a\u00e9","timestamp":1700000000123}"# + "\n" + #"{"value":null}"# + "\n")
         func shown(_ format: String) throws -> String {
             try broker.martlet("consume", "t", "--offset", "start", "-n", "1", "-f", format).text
         }
         #expect(try shown("%k{hex} %k{base64} %v{hex} %s{base64} %t{hex}") == "6b6579 a2V5 61c3a9 YcOp 74")
         #expect(try shown("%d %d{strftime[%F %T]} {%k}%k{x}") == "1700000000123 2023-11-14 22:13:20 {key}key{x}")
         #expect(try shown("%d{strftime##%a %A %d %b %B %y %j##}") == "Tue Tuesday 14 Nov November 23 318")
-        #expect(try shown("%d{strftime[[%Y[%m]%H%M%S %R%n%t%%%s %z %Z]]}") == "2023[11]221320 22:13\n\t%1700000000 +0000 UTC")
-        #expect(try broker.martlet("consume", "t", "--offset", "1", "-n", "1", "-f", "<%v{hex}%k{base64}>").text == "<>")
+        #expect(
+            try shown("%d{strftime[[%Y[%m]%H%M%S %R%n%t%%%s %z %Z]]}")
+                == "2023[11]221320 22:13\n\t%1700000000 +0000 UTC")
+        #expect(
+            try broker.martlet("consume", "t", "--offset", "1", "-n", "1", "-f", "<%v{hex}%k{base64}>").text == "<>")
         for (wrong, reason) in [("%d{strftime[%Q]}", "cannot contain %Q"), ("%d{strftime[%F}", "%d{strftime[%F %T]}")] {
             let run = try broker.martlet("consume", "t", "-e", "-f", wrong)
             #expect(run.code == 2 && run.errors.contains(reason), "\(run.errors)")
         }
     }
 
-    @Test func `options of kcat mean what they mean there, or name the command that does`() throws {
+    @Test func `kcat options work as in kcat or name the equivalent command`() throws {
         let broker = try broker(
             #"{"key":"k","value":"a"}"# + "\n" + #"{"key":"l","value":null}"# + "\n" + #"{"value":"50%"}"# + "\n")
         #expect(try broker.martlet("consume", "-C", "-u", "-t", "t", "-e").text == "a\n\n50%\n")

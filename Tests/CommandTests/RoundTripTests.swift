@@ -17,7 +17,8 @@ import Testing
             state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             let length = Int(state >> 33) % (number % 100 == 0 ? 9000 : 120)
             for position in 0..<length {
-                let byte = UInt8(truncatingIfNeeded: state >> UInt64(position % 7 * 8)) &+ UInt8(truncatingIfNeeded: position)
+                let byte =
+                    UInt8(truncatingIfNeeded: state >> UInt64(position % 7 * 8)) &+ UInt8(truncatingIfNeeded: position)
                 data.append(byte == 10 ? 13 : byte)
             }
             data.append(10)
@@ -26,7 +27,7 @@ import Testing
     }
 
     @Test(arguments: ["none", "gzip", "snappy", "lz4", "zstd"])
-    func `a file of lines comes back as it was`(codec: String) throws {
+    func `a file of lines round-trips`(codec: String) throws {
         try broker.create("lines")
         let input = content(20_000)
         let produced = try broker.martlet("produce", "lines", "-z", codec, input: input)
@@ -37,7 +38,7 @@ import Testing
         #expect(consumed.output == input)
     }
 
-    @Test func `a line longer than a block comes back, and one without an end too`() throws {
+    @Test func `very long and unterminated lines round-trip`() throws {
         try broker.create("long")
         let input = Data(repeating: 120, count: 900_000) + Data([10]) + Data("end".utf8)
         #expect(try broker.martlet("produce", "long", input: input).code == 0)
@@ -72,45 +73,54 @@ import Testing
 
     @Test func `keys, headers and tombstones are made from options`() throws {
         try broker.create("t")
-        _ = try broker.martlet("produce", "t", "-K", ":", "-H", "a=1", "-H", "b:2", "-Z", input: Data("k:v\nx:\nplain\n".utf8))
+        _ = try broker.martlet(
+            "produce", "t", "-K", ":", "-H", "a=1", "-H", "b:2", "-Z", input: Data("k:v\nx:\nplain\n".utf8))
         let shown = try broker.martlet("consume", "t", "-e", "-f", "%t %p %o %k=%s %K %S [%h] %%\\t|\\n")
-        #expect(shown.text == "t 0 0 k=v 1 1 [a=1,b=2] %\t|\nt 0 1 x= 1 -1 [a=1,b=2] %\t|\nt 0 2 =plain -1 5 [a=1,b=2] %\t|\n")
-        _ = try broker.martlet("produce", "t", "-H", "a:b=c", "-H", "d:e:f", "-H", "none", "-H", "g=", input: Data("x\n".utf8))
+        #expect(
+            shown.text
+                == "t 0 0 k=v 1 1 [a=1,b=2] %\t|\nt 0 1 x= 1 -1 [a=1,b=2] %\t|\nt 0 2 =plain -1 5 [a=1,b=2] %\t|\n")
+        _ = try broker.martlet(
+            "produce", "t", "-H", "a:b=c", "-H", "d:e:f", "-H", "none", "-H", "g=", input: Data("x\n".utf8))
         let json = try broker.martlet("consume", "t", "--offset", "-1", "-e", "-J").text
-        let headers = #"[{"key":"a:b","value":"c"},{"key":"d","value":"e:f"},{"key":"none","value":null},{"key":"g","value":""}]"#
+        let headers =
+            #"[{"key":"a:b","value":"c"},{"key":"d","value":"e:f"},{"key":"none","value":null},{"key":"g","value":""}]"#
         #expect(json.contains(headers), "\(json)")
     }
 
     @Test func `files become records, and reports tell where each went`() throws {
         try broker.create("t")
-        let file = broker.folder.url.appendingPathComponent("file")
+        let file = broker.directory.url.appendingPathComponent("file")
         try Data("two\nlines".utf8).write(to: file)
         let run = try broker.martlet("produce", "t", "-l", file.path, file.path, "--report", "%t/%p@%o\\n")
         #expect(run.text == "t/0@0\nt/0@1\n")
         #expect(try broker.martlet("consume", "t", "-e").text == "two\nlines\ntwo\nlines\n")
     }
 
-    @Test func `a file that does not know its size is read to its end`() throws {
+    @Test func `a file of unknown size is read to the end`() throws {
         try broker.create("t")
         #expect(try broker.martlet("produce", "t", "/proc/version").code == 0)
-        #expect(try broker.martlet("consume", "t", "-e").output == Data(contentsOf: URL(fileURLWithPath: "/proc/version")) + [10])
+        #expect(
+            try broker.martlet("consume", "t", "-e").output == Data(contentsOf: URL(fileURLWithPath: "/proc/version"))
+                + [10])
     }
 
-    @Test func `what stands before a fault of the input is stored`() throws {
+    @Test func `records before an input error are stored`() throws {
         try broker.create("t")
         let lines = #"{"value":"1"}"# + "\n" + #"{"value":"2"}"# + "\n" + #"{"key":"k","date":"3"}"# + "\n"
         let run = try broker.martlet("produce", "t", "--input", "json", input: Data(lines.utf8))
-        #expect(run.code == 1 && run.errors.contains("line 3 of the input: the field 'value' is missing"), "\(run.errors)")
-        let file = broker.folder.url.appendingPathComponent("file")
+        #expect(
+            run.code == 1 && run.errors.contains("line 3 of the input: the field 'value' is missing"), "\(run.errors)")
+        let file = broker.directory.url.appendingPathComponent("file")
         try Data("3".utf8).write(to: file)
         #expect(try broker.martlet("produce", "t", file.path, file.path + "s").code == 3)
         #expect(try broker.martlet("consume", "t", "-e").text == "1\n2\n3\n")
     }
 
-    @Test func `options for all records go before what the input says`() throws {
+    @Test func `command-line options override fields in the input`() throws {
         try broker.create("t")
         let line = Data(#"{"key":"a","value":"b","timestamp":5}"#.utf8)
-        let run = try broker.martlet("produce", "t", "--input", "json", "-k", "c", "--timestamp", "2020-01-01", input: line)
+        let run = try broker.martlet(
+            "produce", "t", "--input", "json", "-k", "c", "--timestamp", "2020-01-01", input: line)
         #expect(run.code == 0, "\(run.errors)")
         #expect(try broker.martlet("consume", "t", "-e", "-f", "%k %s %T").text == "c b 1577836800000")
     }
@@ -157,7 +167,7 @@ import Testing
         #expect(try shown("--offset", "end", "-e") == "")
     }
 
-    @Test func `topics are made, changed and removed`() throws {
+    @Test func `topics are created, altered and deleted`() throws {
         #expect(try broker.martlet("topic", "create", "t", "-p", "2", "-c", "retention.ms=1000").code == 0)
         let again = try broker.martlet("topic", "create", "t")
         #expect(again.code == 1 && again.errors.contains("TOPIC_ALREADY_EXISTS"))
@@ -175,16 +185,16 @@ import Testing
         #expect(try broker.martlet("topic", "describe", "t").code == 3)
     }
 
-    @Test func `a segment is dumped and verified, a damaged one is told of`() throws {
+    @Test func `a segment is dumped and verified, and corruption is reported`() throws {
         try broker.create("s")
         _ = try broker.martlet("produce", "s", "-K", ":", input: Data("key:value\n".utf8))
-        let path = broker.folder.url.appendingPathComponent("data/s-0/00000000000000000000.log")
+        let path = broker.directory.url.appendingPathComponent("data/s-0/00000000000000000000.log")
         let dump = try Program.run(["offsets", "--segment", path.path, "--records"])
         #expect(dump.code == 0 && dump.text.contains("baseOffset: 0 lastOffset: 0 count: 1"), "\(dump.errors)")
         #expect(dump.text.contains("| offset: 0") && dump.text.contains("payload: value"))
         var bytes = try Data(contentsOf: path)
         bytes[bytes.count - 3] ^= 1
-        let damaged = broker.folder.url.appendingPathComponent("00000000000000000000.log")
+        let damaged = broker.directory.url.appendingPathComponent("00000000000000000000.log")
         try bytes.write(to: damaged)
         let faulty = try Program.run(["offsets", "--segment", damaged.path, "-o", "json"])
         #expect(faulty.code == 1 && faulty.text.contains("checksum"))

@@ -14,7 +14,8 @@ import Testing
 
     @Test func `times and sizes with units are stored as plain numbers`() throws {
         let broker = try RunningBroker()
-        #expect(try broker.martlet("topic", "create", "t", "-c", "retention.ms=1d", "-c", "segment.bytes=1GiB").code == 0)
+        #expect(
+            try broker.martlet("topic", "create", "t", "-c", "retention.ms=1d", "-c", "segment.bytes=1GiB").code == 0)
         #expect(try value("retention.ms", "t", broker) == "86400000")
         #expect(try value("segment.bytes", "t", broker) == "1073741824")
         let cases = [
@@ -22,7 +23,8 @@ import Testing
             ("segment.ms=90s", "90000"),
             ("retention.bytes=10GB", "10000000000"), ("retention.bytes=10G", "10737418240"),
             ("max.message.bytes=1.5MiB", "1572864"),
-            ("retention.bytes=512kb", "512000"), ("index.interval.bytes=100B", "100"), ("cleanup.policy=compact", "compact"),
+            ("retention.bytes=512kb", "512000"), ("index.interval.bytes=100B", "100"),
+            ("cleanup.policy=compact", "compact"),
             ("min.cleanable.dirty.ratio=0.25", "0.25"),
         ]
         for (setting, stored) in cases {
@@ -30,54 +32,67 @@ import Testing
             #expect(run.code == 0, "\(run.errors)")
             #expect(try value(String(setting.prefix { $0 != "=" }), "t", broker) == stored, "\(setting)")
         }
-        #expect(try broker.martlet("cluster", "set", "log.retention.ms=3d").errors.contains("log.retention.ms=259200000 (3d)"))
-        #expect(try broker.martlet("cluster", "settings", "log.retention.ms").lines.last?.split(separator: " ").last == "cluster")
+        #expect(
+            try broker.martlet("cluster", "set", "log.retention.ms=3d").errors.contains(
+                "log.retention.ms=259200000 (3d)"))
+        #expect(
+            try broker.martlet("cluster", "settings", "log.retention.ms").lines.last?.split(separator: " ").last
+                == "cluster")
         #expect(try broker.martlet("cluster", "unset", "log.retention.ms").code == 0)
         #expect(try broker.martlet("group", "set", "g", "consumer.session.timeout.ms=50s").code == 0)
-        #expect(try broker.martlet("group", "settings", "g", "--changed").text.contains("consumer.session.timeout.ms  50000  50s"))
+        #expect(
+            try broker.martlet("group", "settings", "g", "--changed").text.contains(
+                "consumer.session.timeout.ms  50000  50s"))
     }
 
     @Test(arguments: [
         ("retention.ms=1GiB", "expected a time"), ("retention.bytes=1d", "expected a size"),
-        ("min.insync.replicas=2x", "without a unit"), ("flush.messages=1k", "without a unit"), ("retention.ms=", "expected a time"),
+        ("min.insync.replicas=2x", "without a unit"), ("flush.messages=1k", "without a unit"),
+        ("retention.ms=", "expected a time"),
         ("max.message.bytes=3T", "2147483647"), ("retention.ms=-1d", "expected a time"),
         ("retention.bytes=99999999999999T", "expected a size"),
         ("log.retention.ms=1d", "for topics use retention.ms"), ("retention.ms", "expected KEY=VALUE"),
         ("=1", "expected KEY=VALUE"),
     ])
-    func `a unit that makes no sense for the key is refused in words`(setting: String, reason: String) throws {
+    func `a wrong unit for a setting is rejected with an explanation`(setting: String, reason: String) throws {
         for command in [["topic", "set", "t", setting], ["topic", "create", "t", "-c", setting]] {
             let run = try Program.run(command + ["-b", "127.0.0.1:1", "--timeout", "100ms"])
             #expect(run.code == 2 && run.errors.contains(reason), "\(run.errors)")
         }
     }
 
-    @Test func `a setting that nodes read at their start is not changed while they run`() throws {
+    @Test func `a static setting cannot be changed at runtime`() throws {
         let run = try Program.run(["cluster", "set", "num.partitions=3", "-b", "127.0.0.1:1", "--timeout", "100ms"])
         #expect(run.code == 2 && run.errors.contains("change the configuration of the node"), "\(run.errors)")
     }
 
-    @Test func `a topic is described with the settings in force and where they come from`() throws {
+    @Test func `topic describe shows effective settings and their sources`() throws {
         let broker = try RunningBroker(["log.retention.ms=86400000"])
         try broker.create("t")
         #expect(try broker.martlet("topic", "set", "t", "min.insync.replicas=2", "flush.ms=1s").code == 0)
         let run = try broker.martlet("topic", "describe", "t")
         let settings = run.lines.map { $0.split(separator: " ").map(String.init) }
         #expect(settings.contains(["retention.ms=86400000", "(1d)", "static"]), "\(run.text)")
-        #expect(settings.contains(["min.insync.replicas=2", "topic"]) && settings.contains(["flush.ms=1000", "(1s)", "topic"]))
+        #expect(
+            settings.contains(["min.insync.replicas=2", "topic"])
+                && settings.contains(["flush.ms=1000", "(1s)", "topic"]))
         #expect(settings.contains(["cleanup.policy=delete", "default"]))
         // Without a name, the command describes all topics.
         #expect(try broker.martlet("topic", "describe").text == run.text)
     }
 
-    @Test func `a change that deletes records is made only when it is meant`() throws {
+    @Test func `a topic change that deletes records requires confirmation`() throws {
         let broker = try RunningBroker()
         try broker.create("t", partitions: 2)
         let lines = Data((0..<100).map { "\($0)\n" }.joined().utf8)
-        for partition in ["0", "1"] { #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0) }
-        // Whoever thinks in days writes this.
+        for partition in ["0", "1"] {
+            #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0)
+        }
+        // A user who assumes that the unit is days would write this.
         let shown = try broker.martlet("topic", "set", "t", "retention.ms=7")
-        #expect(shown.code == 2 && shown.errors.contains("retention.ms=7 (7 ms) deletes all 200 records"), "\(shown.errors)")
+        #expect(
+            shown.code == 2 && shown.errors.contains("retention.ms=7 (7 ms) deletes all 200 records"), "\(shown.errors)"
+        )
         #expect(try value("retention.ms", "t", broker) == "604800000")
         let small = try broker.martlet("topic", "set", "t", "retention.bytes=100")
         #expect(small.code == 2 && small.errors.contains("of 200 records"), "\(small.errors)")
@@ -93,7 +108,7 @@ import Testing
         #expect(try broker.martlet("topic", "unset", "t", "retention.ms").code == 0)
     }
 
-    @Test func `a change of all brokers that deletes records is made only when it is meant`() throws {
+    @Test func `a cluster-wide change that deletes records requires confirmation`() throws {
         let broker = try RunningBroker(["log.retention.ms=86400000"])
         for topic in ["a", "b", "kept"] {
             try broker.create(topic)
@@ -101,11 +116,13 @@ import Testing
         }
         #expect(try broker.martlet("topic", "set", "kept", "retention.ms=30d").code == 0)
         let shown = try broker.martlet("cluster", "set", "log.retention.ms=7")
-        #expect(shown.code == 2 && shown.errors.contains("deletes all 4 records in 2 topics within minutes"), "\(shown.errors)")
+        #expect(
+            shown.code == 2 && shown.errors.contains("deletes all 4 records in 2 topics within minutes"),
+            "\(shown.errors)")
         #expect(try value("retention.ms", "a", broker) == "86400000")
         #expect(try broker.martlet("cluster", "set", "log.retention.bytes=10", "log.retention.ms=2d").code == 2)
         #expect(try broker.martlet("cluster", "set", "log.retention.ms=2d").code == 0)
-        // Without the setting that of the file counts again, which is shorter, but not too short for these records.
+        // Without the override, the configuration file's value applies. It is shorter, but still retains these records.
         #expect(try broker.martlet("cluster", "unset", "log.retention.ms").code == 0)
         #expect(try broker.martlet("cluster", "set", "log.retention.ms=7", "-y").code == 0)
         #expect(try value("retention.ms", "a", broker) == "7")
@@ -113,41 +130,47 @@ import Testing
 
     // MARK: Records
 
-    private func begins(_ topic: String, _ broker: RunningBroker) throws -> [String] {
+    private func startOffsets(_ topic: String, _ broker: RunningBroker) throws -> [String] {
         try broker.martlet("topic", "offsets", topic, "--no-headers").lines.map { String($0.split(separator: " ")[1]) }
     }
 
-    @Test func `records are deleted before an offset or a time, and not before it is meant`() throws {
+    @Test func `deleting records by offset or time requires confirmation`() throws {
         let broker = try RunningBroker()
         try broker.create("t", partitions: 2)
         let lines = Data((0..<100).map { "\($0)\n" }.joined().utf8)
-        for partition in ["0", "1"] { #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0) }
+        for partition in ["0", "1"] {
+            #expect(try broker.martlet("produce", "t", "-p", partition, input: lines).code == 0)
+        }
         let shown = try broker.martlet("topic", "delete-records", "t", "--before", "30")
         #expect(
-            shown.code == 0 && shown.lines.last == "t      1          0      30         30" && shown.errors.contains("--execute"))
-        #expect(try begins("t", broker) == ["0", "0"])
+            shown.code == 0 && shown.lines.last == "t      1          0      30         30"
+                && shown.errors.contains("--execute"))
+        #expect(try startOffsets("t", broker) == ["0", "0"])
         #expect(try broker.martlet("topic", "delete-records", "t:0", "--before", "30", "--execute").code == 0)
-        #expect(try begins("t", broker) == ["30", "0"])
+        #expect(try startOffsets("t", broker) == ["30", "0"])
         // The name in rpk. All records are younger than an hour.
         #expect(try broker.martlet("topic", "trim-prefix", "t", "-p", "1", "--offset", "@-1h", "--execute").code == 0)
-        #expect(try begins("t", broker) == ["30", "0"])
-        let saved = broker.folder.url.appendingPathComponent("offsets.csv")
+        #expect(try startOffsets("t", broker) == ["30", "0"])
+        let saved = broker.directory.url.appendingPathComponent("offsets.csv")
         try Data("readers,t,0,50\n".utf8).write(to: saved)
         let ofGroup = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
-        #expect(ofGroup.code == 2 && ofGroup.errors.contains("offsets of groups, such as 'readers'"), "\(ofGroup.errors)")
-        let file = broker.folder.url.appendingPathComponent("offsets.json")
+        #expect(
+            ofGroup.code == 2 && ofGroup.errors.contains("offsets of groups, such as 'readers'"), "\(ofGroup.errors)")
+        let file = broker.directory.url.appendingPathComponent("offsets.json")
         try Data(
-            #"{"partitions":[{"topic":"t","partition":0,"offset":-1},{"topic":"t","partition":1,"offset":7}],"version":1}"#.utf8
+            #"{"partitions":[{"topic":"t","partition":0,"offset":-1},{"topic":"t","partition":1,"offset":7}],"version":1}"#
+                .utf8
         )
         .write(to: file)
-        let run = try broker.martlet("topic", "delete-records", "--offset-json-file", file.path, "--execute", "-o", "json")
+        let run = try broker.martlet(
+            "topic", "delete-records", "--offset-json-file", file.path, "--execute", "-o", "json")
         #expect(run.text.contains(#""executed":true"#) && run.text.contains(#""newBegin":100"#), "\(run.errors)")
-        #expect(try begins("t", broker) == ["100", "7"])
+        #expect(try startOffsets("t", broker) == ["100", "7"])
         #expect(try broker.martlet("topic", "delete-records", "t").code == 2)
         #expect(try broker.martlet("topic", "delete-records", "nowhere", "--before", "end").code == 3)
     }
 
-    @Test func `a compacted topic says that it may have fewer records, and loses none on request`() throws {
+    @Test func `a compacted topic reports an approximate count and rejects record deletion`() throws {
         let broker = try RunningBroker()
         #expect(try broker.martlet("topic", "create", "c", "-c", "cleanup.policy=compact").code == 0)
         #expect(try broker.martlet("produce", "c", "-K", ":", input: Data("a:1\na:2\n".utf8)).code == 0)

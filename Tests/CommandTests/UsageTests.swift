@@ -14,9 +14,12 @@ import Testing
 
     @Test func `every command has help with an example`() throws {
         for path in [
-            ["broker"], ["produce"], ["consume"], ["topic"], ["topic", "create"], ["topic", "list"], ["topic", "describe"],
-            ["topic", "set"], ["topic", "unset"], ["topic", "delete"], ["topic", "offsets"], ["topic", "add-partitions"],
-            ["topic", "settings"], ["topic", "delete-records"], ["topic", "trim-prefix"], ["group", "seek"], ["cluster", "info"],
+            ["broker"], ["produce"], ["consume"], ["topic"], ["topic", "create"], ["topic", "list"],
+            ["topic", "describe"],
+            ["topic", "set"], ["topic", "unset"], ["topic", "delete"], ["topic", "offsets"],
+            ["topic", "add-partitions"],
+            ["topic", "settings"], ["topic", "delete-records"], ["topic", "trim-prefix"], ["group", "seek"],
+            ["cluster", "info"],
             ["group", "set"], ["cluster", "set"],
             ["offsets"], ["log"], ["log", "verify"], ["log", "repair"], ["config"], ["config", "check"], ["storage"],
             ["storage", "random-uuid"], ["storage", "format"],
@@ -25,7 +28,8 @@ import Testing
             ["cluster", "decommission"],
             ["protocol"], ["completion"], ["doctor"], ["bench", "produce"], ["bench", "consume"], ["topic", "grep"],
             ["topic", "export"], ["topic", "import"], ["queue", "declare"], ["queue", "bind"], ["queue", "move"],
-            ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"], ["amqp", "close"],
+            ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"],
+            ["amqp", "close"],
             ["scheduled", "list"], ["scheduled", "cancel"],
         ] {
             let run = try Program.run(path + ["--help"])
@@ -34,7 +38,7 @@ import Testing
         }
     }
 
-    @Test func `mistakes are told with a suggestion`() throws {
+    @Test func `usage errors include a suggestion`() throws {
         #expect(try run("prodcue").errors.contains("did you mean produce?"))
         #expect(try run("topic", "crate").errors.contains("did you mean create?"))
         let run = try run("consume", "t", "--ofset", "3")
@@ -48,7 +52,7 @@ import Testing
         #expect(try self.run("topic", "list", "-b", "::").code == 2)
     }
 
-    @Test func `a command has all its names`() throws {
+    @Test func `command aliases work`() throws {
         for (name, alias) in [("transaction", "txn"), ("acl", "acls"), ("bench", "perf")] {
             #expect(try run(alias, "--help").text == run(name, "--help").text)
             #expect(try run("help", alias).text == run(name, "--help").text)
@@ -56,7 +60,7 @@ import Testing
         #expect(try run("txn", "list", "--help").text.hasPrefix("martlet transaction list"))
     }
 
-    @Test func `a choice that does not exist is refused with those that do`() throws {
+    @Test func `an invalid choice is rejected with the valid choices`() throws {
         let broker = try RunningBroker()
         for (noun, option, value) in [
             ("transaction", "--state", "ongoin"), ("group", "--state", "Stabel"), ("group", "--type", "x"),
@@ -79,31 +83,34 @@ import Testing
         #expect(try self.run("produce", "t", "-X", "batch.size=much").code == 2)
         let timeout = try self.run("produce", "t", "--transactional-id", "a", "-X", "transaction.timeout.ms=long")
         #expect(
-            timeout.code == 2 && timeout.errors.contains("transaction.timeout.ms 'long': expected a number"), "\(timeout.errors)")
+            timeout.code == 2 && timeout.errors.contains("transaction.timeout.ms 'long': expected a number"),
+            "\(timeout.errors)")
     }
 
     @Test(arguments: ["PT1,5H", "PTxH", "P", "PT", "P1DT", "P1M", "P2H", "PT1M2H", "2y", "-5m"])
-    func `a duration that is none is refused`(text: String) throws {
+    func `an invalid duration is rejected`(text: String) throws {
         let run = try run("group", "reset", "g", "--by-duration=\(text)", "-b", "127.0.0.1:1", "--timeout", "100ms")
         #expect(run.code == 2 && run.errors.contains("'-\(text)': expected a time"), "\(run.errors)")
     }
 
     @Test(arguments: ["PT2H30M", "P1DT1.5S", "PT0.5H", "P7D", "36h"])
-    func `a duration is understood as Java and as people write it`(text: String) throws {
-        #expect(try run("group", "reset", "g", "--by-duration", text, "-b", "127.0.0.1:1", "--timeout", "100ms").code == 5)
+    func `durations are parsed in Java and human-readable formats`(text: String) throws {
+        #expect(
+            try run("group", "reset", "g", "--by-duration", text, "-b", "127.0.0.1:1", "--timeout", "100ms").code == 5)
     }
 
-    @Test func `an argument that is no text is refused, not changed`() throws {
-        let folder = try TemporaryFolder()
-        let errors = folder.url.appendingPathComponent("errors")
+    @Test func `an argument with invalid encoding is rejected`() throws {
+        let directory = try TemporaryDirectory()
+        let errors = directory.url.appendingPathComponent("errors")
         let shell = try Spawned(
-            URL(fileURLWithPath: "/bin/bash"), ["-c", "exec '\(Program.url.path)' produce t -k $'\\xff'"], variables: [:],
-            input: nil, output: folder.url.appendingPathComponent("output"), errors: errors)
+            URL(fileURLWithPath: "/bin/bash"), ["-c", "exec '\(Program.url.path)' produce t -k $'\\xff'"],
+            variables: [:],
+            input: nil, output: directory.url.appendingPathComponent("output"), errors: errors)
         #expect(shell.wait() == 2)
         #expect(try String(contentsOf: errors, encoding: .utf8).contains("must be UTF-8"))
     }
 
-    @Test func `the version is told`() throws {
+    @Test func `prints the version`() throws {
         #expect(try run("--version").text.hasPrefix("martlet "))
     }
 
@@ -113,18 +120,20 @@ import Testing
         #expect(try self.run("consume", "t", "-e", "-b", "127.0.0.1:1", "--timeout", "300ms").code == 5)
     }
 
-    @Test func `a topic that is not there is exit code 3`() throws {
+    @Test func `an unknown topic exits with code 3`() throws {
         let broker = try RunningBroker(["auto.create.topics.enable=false"])
         for run in [
-            try broker.martlet("consume", "nowhere", "-e"), try broker.martlet("produce", "nowhere", input: Data("a\n".utf8)),
+            try broker.martlet("consume", "nowhere", "-e"),
+            try broker.martlet("produce", "nowhere", input: Data("a\n".utf8)),
         ] {
-            #expect(run.code == 3 && run.errors.contains("create it with `martlet topic create nowhere`"), "\(run.errors)")
+            #expect(
+                run.code == 3 && run.errors.contains("create it with `martlet topic create nowhere`"), "\(run.errors)")
         }
         #expect(try broker.martlet("offsets", "nowhere").code == 3)
         #expect(try broker.martlet("topic", "set", "nowhere", "retention.ms=1").code == 3)
     }
 
-    @Test func `a configuration is checked without a start`() throws {
+    @Test func `a configuration is checked without starting the broker`() throws {
         let good = try run("config", "check", "--set", "num.partitions=3", "--changed", "--no-headers")
         #expect(good.code == 0 && good.text.contains("num.partitions  3  flag"), "\(good.errors)")
         let bad = try run("config", "check", "--set", "num.partition=3")
@@ -132,15 +141,17 @@ import Testing
         #expect(try run("config", "check", "/nowhere/server.properties").code == 3)
     }
 
-    @Test func `a checked configuration shows no password, also none of a listener or a plug-in`() throws {
+    @Test func `a configuration check hides passwords, including listener and plug-in ones`() throws {
         let login = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"secret-1\";"
         let settings = [
             "listeners=PLAINTEXT://127.0.0.1:9192,CLIENTS://127.0.0.1:9193", "inter.broker.listener.name=PLAINTEXT",
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
             "listener.name.clients.plain.sasl.jaas.config=\(login)", "rsm.config.access.key=secret-2",
         ]
         for format in ["table", "json"] {
-            let run = try Program.run(["config", "check", "--changed", "-o", format] + settings.flatMap { ["--set", $0] })
+            let run = try Program.run(
+                ["config", "check", "--changed", "-o", format] + settings.flatMap { ["--set", $0] })
             #expect(run.code == 0 && !run.text.contains("secret-"), "\(run.text)\(run.errors)")
             let line = run.lines.first { $0.contains("listener.name.clients") }
             #expect(line?.contains("[hidden]") == true && line?.contains("works") == true, "\(run.text)")
@@ -157,14 +168,15 @@ import Testing
     }
 
     @Test(arguments: [
-        "password=secret,1", "password=secret,x=1", "password=secret,iterations=1", "passwort=secret", "password=secret",
+        "password=secret,1", "password=secret,x=1", "password=secret,iterations=1", "passwort=secret",
+        "password=secret",
     ])
-    func `a first user that cannot be made is refused without its password`(entry: String) throws {
+    func `an invalid initial user is rejected without printing the password`(entry: String) throws {
         let text = entry == "password=secret" ? entry : "SCRAM-SHA-256=[name=ann,\(entry)]"
         let id = try run("storage", "random-uuid").text.trimmingCharacters(in: .whitespacesAndNewlines)
-        let folder = try TemporaryFolder()
-        let file = folder.url.appendingPathComponent("server.properties")
-        try Data("log.dirs=\(folder.url.path)/data\nnode.id=7\n".utf8).write(to: file)
+        let directory = try TemporaryDirectory()
+        let file = directory.url.appendingPathComponent("server.properties")
+        try Data("log.dirs=\(directory.url.path)/data\nnode.id=7\n".utf8).write(to: file)
         let run = try run("storage", "format", "-t", id, "-c", file.path, "--add-scram", text)
         #expect(run.code == 2 && run.errors.contains("--add-scram") && !run.errors.contains("secret"), "\(run.errors)")
     }
@@ -172,9 +184,9 @@ import Testing
     @Test func `storage is formatted once`() throws {
         let id = try run("storage", "random-uuid").text.trimmingCharacters(in: .whitespacesAndNewlines)
         #expect(id.count == 22)
-        let folder = try TemporaryFolder()
-        let file = folder.url.appendingPathComponent("server.properties")
-        let data = folder.url.appendingPathComponent("data")
+        let directory = try TemporaryDirectory()
+        let file = directory.url.appendingPathComponent("server.properties")
+        let data = directory.url.appendingPathComponent("data")
         try Data("log.dirs=\(data.path)\nnode.id=7\n".utf8).write(to: file)
         let first = try run("storage", "format", "--cluster-id", id, "--config", file.path)
         #expect(first.code == 0, "\(first.errors)")
@@ -184,11 +196,11 @@ import Testing
         #expect(try run("storage", "format", "-t", id, "-c", file.path, "--ignore-formatted").code == 0)
     }
 
-    @Test func `a folder on a new disk is formatted beside the others, but for that of the metadata`() throws {
+    @Test func `a new log directory can be formatted later, but not the metadata directory`() throws {
         let id = try run("storage", "random-uuid").text.trimmingCharacters(in: .whitespacesAndNewlines)
-        let folder = try TemporaryFolder()
-        let file = folder.url.appendingPathComponent("server.properties")
-        let data = ["a", "b"].map { folder.url.appendingPathComponent($0) }
+        let directory = try TemporaryDirectory()
+        let file = directory.url.appendingPathComponent("server.properties")
+        let data = ["a", "b"].map { directory.url.appendingPathComponent($0) }
         try Data("log.dirs=\(data[0].path),\(data[1].path)\nnode.id=7\n".utf8).write(to: file)
         func format(_ cluster: String) throws -> (code: Int32, text: String) {
             let run = try run("storage", "format", "-t", cluster, "-c", file.path, "--ignore-formatted")

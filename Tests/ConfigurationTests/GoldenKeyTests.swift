@@ -1,4 +1,4 @@
-// The tables of keys against recorded DescribeConfigs responses of Kafka.
+// Compares the setting tables with DescribeConfigs responses recorded from Kafka.
 
 import Basics
 import Configuration
@@ -62,7 +62,7 @@ private enum Golden {
     /// Intended differences: a broker without a configuration listens only on localhost.
     private static let deliberate: Set<String> = ["listeners", "log.dir"]
 
-    @Test func `knows every key that Kafka describes, with its type and whether it can be changed`() throws {
+    @Test func `has every setting that Kafka describes, with the same type and mutability`() throws {
         var seen: Set<String> = []
         for resource in try Golden.resources() {
             for config in resource.configs {
@@ -102,41 +102,43 @@ private enum Golden {
         }
     }
 
-    @Test func `describes the topic keys that Kafka describes, and our own`() throws {
+    @Test func `describes Kafka's topic settings plus Martlet's`() throws {
         let whole = try #require(try Golden.resources().first { $0.resourceType == 2 && $0.configs.count > 30 })
         let ours = Set(KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet }.map(\.name))
         #expect(ours == Set(whole.configs.map(\.name) + ["durability"]))
     }
 
-    @Test func `describes the group keys that Kafka describes, and our own`() throws {
+    @Test func `describes Kafka's group settings plus Martlet's`() throws {
         let whole = try #require(try Golden.resources().first { $0.resourceType == 32 })
-        let ours = KeyTable.group.keys.filter(\.isAddition).map(\.name)
+        let ours = KeyTable.group.keys.filter(\.isExtension).map(\.name)
         #expect(Set(KeyTable.group.keys.map(\.name)) == Set(whole.configs.map(\.name) + ours) && ours.count == 9)
     }
 
-    @Test func `reads the settings of a real node, with its listeners, logins and access rules`() throws {
+    @Test func `reads a real node's listener, authentication and ACL settings`() throws {
         let values = parseProperties(try Recorded.text("server.properties"))
         let node = try NodeConfiguration(values)
         #expect(node.nodeId == 1 && node.logDirectories == ["data"])
         #expect(node.brokerListeners.map(\.name) == ["PLAINTEXT", "SASL"])
         #expect(node.brokerEndpoints.map(\.port) == [32600, 32601])
         #expect(node.int("transaction.max.timeout.ms") == Int(Int32.max))
-        #expect(node.saslListeners == ["SASL"] && node.mechanisms(of: "SASL") == ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+        #expect(
+            node.saslListeners == ["SASL"]
+                && node.mechanisms(of: "SASL") == ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
         #expect(node.hasAuthorizer && node.superUsers == [.anonymous, Principal(user: "admin")])
         #expect(!node.warnings.contains { $0.contains("sasl") || $0.contains("authorizer") || $0.contains("token") })
     }
 
-    @Test func `reads the settings of nodes among several, and starts them only if told to do without what is not built`() throws {
+    @Test func `reads multi-node settings only if unimplemented features are accepted`() throws {
         #expect(throws: InvalidConfiguration.self) {
             try NodeConfiguration(parseProperties(try Recorded.text("wire-node1.properties")))
         }
         let combined = try NodeConfiguration(
-            parseProperties(try Recorded.text("wire-node1.properties")), acceptsUnbuilt: true)
+            parseProperties(try Recorded.text("wire-node1.properties")), acceptsUnsupported: true)
         #expect(combined.isBroker && combined.isController && combined.hasQuorumPeers)
         // The address of the node's own controller is left out.
         #expect(combined.quorumBootstrapServers.map(\.port) == [32214, 32314])
         let broker = try NodeConfiguration(
-            parseProperties(try Recorded.text("wire-node4.properties")), acceptsUnbuilt: true)
+            parseProperties(try Recorded.text("wire-node4.properties")), acceptsUnsupported: true)
         #expect(broker.isBroker && !broker.isController && broker.quorumBootstrapServers.count == 3)
     }
 }

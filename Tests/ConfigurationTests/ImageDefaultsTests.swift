@@ -20,7 +20,7 @@ import Testing
         let node = try node(file: "")
         let listeners = node.amqpListeners + [try #require(node.adminListener), try #require(node.managementListener)]
         #expect(listeners.map(\.port) == [5672, 9644, 15672])
-        #expect(listeners.allSatisfy { $0.isEverywhere })
+        #expect(listeners.allSatisfy { $0.isWildcard })
         #expect(node.bool("martlet.amqp.guest.remote") && !node.hasExplicitDefaultUser)
     }
 
@@ -35,7 +35,7 @@ import Testing
         ("MARTLET_AMQP_LISTENERS", "AMQP://:5672"), ("MARTLET_ADMIN_LISTENER", "http://:9644"),
         ("MARTLET_MANAGEMENT_LISTENER", "http://:15672"), ("MARTLET_AMQP_GUEST_REMOTE", "true"),
     ])
-    func `a variable that opens what the file closes wins with a warning`(name: String, value: String) throws {
+    func `a variable that enables access disabled in the file wins with a warning`(name: String, value: String) throws {
         let node = try node(file: Self.closed, variables: [(name, value)])
         #expect(node[name.lowercased().replacing("_", with: ".")] == value)
         #expect(node.warnings.count { $0.hasPrefix(name) } == 1)

@@ -1,4 +1,4 @@
-// The names of all broker keys in Kafka 4.4, by the way in which they can be changed.
+// The names of all broker settings in Kafka 4.4, grouped by update mode.
 
 enum KafkaKeys {
     /// Read only when the broker starts.
@@ -141,7 +141,7 @@ enum KafkaKeys {
         transaction.partition.verification.enable unclean.leader.election.enable
         """)
 
-    /// Internal keys. DescribeConfigs returns them only if they have a value.
+    /// Internal settings. DescribeConfigs returns them only if they have a value.
     static let hidden = words(
         """
         controller.performance.always.log.threshold.ms controller.performance.sample.period.ms

@@ -1,10 +1,10 @@
-// The table of broker keys against Kafka's names, and the limits for the configurations of groups.
+// Tests the broker setting table against Kafka's, and the limits on group settings.
 
 import Configuration
 import Testing
 
 @Suite struct KeyTableTests {
-    @Test func `has every broker key of Kafka, and changes it while running where Kafka does`() throws {
+    @Test func `has every Kafka broker setting with the same update mode`() throws {
         let lists: [(ConfigurationKey.Mode, [String])] = [
             (.readOnly, KafkaKeys.readOnly), (.perBroker, KafkaKeys.perBroker), (.clusterWide, KafkaKeys.clusterWide),
         ]
@@ -14,7 +14,7 @@ import Testing
         #expect(lists.reduce(0) { $0 + $1.1.count } > 370)
     }
 
-    @Test func `every name stands in the table once, and its default is a value of it`() {
+    @Test func `every setting is unique and has a valid default`() {
         for table in [KeyTable.broker, .topic, .group, .clientMetrics] {
             #expect(Set(table.keys.map(\.name)).count == table.keys.count)
             for key in table.keys {
@@ -24,23 +24,25 @@ import Testing
         }
     }
 
-    @Test func `what is not a number is no value, and what an earlier version stored of it counts as none`() throws {
+    @Test func `NaN is rejected, and a stored NaN parses as nil`() throws {
         let key = try #require(KeyTable.broker["log.cleaner.io.buffer.load.factor"])
         for text in ["nan", "NaN", " -nan ", "nan(1)"] {
             #expect(key.validationError(for: text) == "Not a number of type DOUBLE")
-            #expect(realNumber(text) == nil)
+            #expect(parseDouble(text) == nil)
         }
         #expect(key.validationError(for: "0.5") == nil)
     }
 
-    @Test func `a client with a connection limit of its own has an address or a name`() throws {
+    @Test func `a connection limit override takes an address or a host name`() throws {
         let overrides = try #require(ConnectionOverrides("10.0.0.7:20, ::1:5,client-1.example.com:9,localhost:0"))
         #expect(overrides.byAddress.map(\.value).sorted() == [5, 20])
-        #expect(overrides.byName.map(\.name) == ["client-1.example.com", "localhost"] && overrides.byName.map(\.count) == [9, 0])
+        #expect(
+            overrides.byName.map(\.name) == ["client-1.example.com", "localhost"]
+                && overrides.byName.map(\.count) == [9, 0])
         for text in ["10.0.0.7", "10.0.0:5", "300.0.0.1:5", "a b:5", "x:y", "x:-1", ":5", "ä:5", "http://x:5"] {
             #expect(ConnectionOverrides(text) == nil, "\(text)")
         }
-        let names = (1...ConnectionOverrides.namesMax).map { "host\($0):1" }.joined(separator: ",")
+        let names = (1...ConnectionOverrides.maxNames).map { "host\($0):1" }.joined(separator: ",")
         #expect(ConnectionOverrides(names) != nil && ConnectionOverrides(names + ",other:1") == nil)
     }
 
@@ -55,17 +57,20 @@ import Testing
         ("streams.num.warmup.replicas", "group.streams.max.warmup.replicas", "3", "4"),
         ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", "20000", "19999"),
     ])
-    func `a group may not leave the limits that the node sets`(key: String, limit: String, inside: String, outside: String) throws {
+    func `group settings must stay within the node's limits`(
+        key: String, limit: String, inside: String, outside: String
+    ) throws {
         let node = try NodeConfiguration([ConfiguredValue(key: limit, value: inside, origin: .file)])
         #expect(node.problem(withTimesOf: [key: inside]) == nil)
         let problem = try #require(node.problem(withTimesOf: [key: outside]))
         #expect(problem.key == key && problem.reason.contains("\(limit) is \(inside)"))
     }
 
-    @Test func `a share group begins where Kafka lets it begin, and nowhere else`() throws {
+    @Test func `the share group offset reset accepts exactly Kafka's values`() throws {
         let key = try #require(KeyTable.group["share.auto.offset.reset"])
         let ages: [(String, Duration)] = [
-            ("PT1H", .seconds(3600)), ("P1DT2H30M", .seconds(95_400)), ("pt0.5s", .milliseconds(500)), ("PT2H-30M", .seconds(5400)),
+            ("PT1H", .seconds(3600)), ("P1DT2H30M", .seconds(95_400)), ("pt0.5s", .milliseconds(500)),
+            ("PT2H-30M", .seconds(5400)),
             ("P0D", .zero),
         ]
         for (text, age) in ages {
@@ -74,13 +79,15 @@ import Testing
         }
         for text in ["earliest", "latest"] { #expect(key.validationError(for: text) == nil) }
         let wrong = ["", "earlist", "Earliest", "none", "by_duration", "by_duration:"]
-        let wrongAges = ["1h", "P", "PT", "P1DT", "PT-1H", "-PT1H", "PT1M1H", "PT1.5H", "PT1E3S", "PT1H2", "P1H", "PT1D"]
+        let wrongAges = [
+            "1h", "P", "PT", "P1DT", "PT-1H", "-PT1H", "PT1M1H", "PT1.5H", "PT1E3S", "PT1H2", "P1H", "PT1D",
+        ]
         for text in wrong + wrongAges.map({ "by_duration:" + $0 }) {
             #expect(key.validationError(for: text)?.contains("by_duration:PT1H") ?? false, "\(text)")
         }
     }
 
-    @Test func `a node keeps its own limits`() {
+    @Test func `a node's defaults must be within its own limits`() {
         let problem = #expect(throws: InvalidConfiguration.self) {
             try NodeConfiguration([
                 ConfiguredValue(key: "group.consumer.max.assignment.interval.ms", value: "999", origin: .file)
@@ -89,15 +96,16 @@ import Testing
         #expect(problem?.problems.map(\.key) == ["group.consumer.assignment.interval.ms"])
     }
 
-    @Test func `hides the keys that Kafka hides`() {
+    @Test func `hides the settings that Kafka hides`() {
         #expect(KeyTable.internalKeys == Set(KafkaKeys.hidden))
         #expect(KeyTable.internalKeys.allSatisfy { KeyTable.broker[$0] != nil })
     }
 
-    @Test func `a broker takes settings of plug-ins, but no misspelled keys and none that would secure it`() {
+    @Test func `plugin settings are custom, but misspelled and security settings are not`() {
         #expect(KeyTable.isCustom("my.own.reporter.setting"))
         for name in [
-            "num.partitions", "num.partition", "NUM_PARTITIONS", "port", "zookeeper.connect", "listener.name.x.ssl.keystore.type",
+            "num.partitions", "num.partition", "NUM_PARTITIONS", "port", "zookeeper.connect",
+            "listener.name.x.ssl.keystore.type",
         ] {
             #expect(!KeyTable.isCustom(name), "\(name)")
         }

@@ -1,4 +1,4 @@
-// The security protocol of each listener. One that nobody has chosen could open a port to everybody.
+// Tests each listener's security protocol. An implicit default could leave a port unprotected.
 
 import Configuration
 import Testing
@@ -9,7 +9,9 @@ import Testing
             "sasl.enabled.mechanisms": "PLAIN",
             "listener.name.clients.plain.sasl.jaas.config": "PlainLoginModule required user_a=\"b\";",
         ]
-        let values = settings.merging(settings["listener.security.protocol.map"]?.contains("CLIENTS:SASL") ?? false ? login : [:]) {
+        let values = settings.merging(
+            settings["listener.security.protocol.map"]?.contains("CLIENTS:SASL") ?? false ? login : [:]
+        ) {
             $1
         }
         return try NodeConfiguration(values.map { ConfiguredValue(key: $0.key, value: $0.value, origin: .file) })
@@ -35,43 +37,52 @@ import Testing
         ["listeners": "CLIENTS://:9092,CONTROLLER://:9093", map: "CLIENTS:SASL_SSL"],
         ["listeners": "CLIENTS://:9092,CONTROLLER://:9093", map: "CLIENTS:PLAINTEXT"],
         // No map beside a secured listener.
-        ["listeners": "SSL://:9092,CONTROLLER://:9093"], ["listeners": "plaintext://:9091,ssl://:9092,controller://:9093"],
-        ["listeners": "PLAINTEXT://:9092,CONTROLLER://:9093,SSL://:9094", "controller.listener.names": "CONTROLLER,SSL"],
+        ["listeners": "SSL://:9092,CONTROLLER://:9093"],
+        ["listeners": "plaintext://:9091,ssl://:9092,controller://:9093"],
+        [
+            "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093,SSL://:9094",
+            "controller.listener.names": "CONTROLLER,SSL",
+        ],
         // A broker that connects to controllers elsewhere.
         [
-            "listeners": "SSL://:9092", "process.roles": "broker", "node.id": "7", "controller.quorum.voters": "1@a:9093",
+            "listeners": "SSL://:9092", "process.roles": "broker", "node.id": "7",
+            "controller.quorum.voters": "1@a:9093",
         ],
         [
-            "listeners": "PLAINTEXT://:9092", "process.roles": "broker", "node.id": "7", "controller.quorum.voters": "1@a:9093",
+            "listeners": "PLAINTEXT://:9092", "process.roles": "broker", "node.id": "7",
+            "controller.quorum.voters": "1@a:9093",
             map: "PLAINTEXT:PLAINTEXT",
         ],
     ])
-    func `a listener of controllers without a protocol stops the start`(settings: [String: String]) {
+    func `a controller listener without a protocol fails startup`(settings: [String: String]) {
         let problem = Self.problem(Self.controllers.merging(settings) { $1 })
         #expect(problem?.key == "controller.listener.names")
         #expect(problem?.reason.contains("no protocol for CONTROLLER; add CONTROLLER:SSL") ?? false)
     }
 
-    @Test func `controllers have a plain listener by default only where nothing is secured`() throws {
-        let plain = try Self.node(Self.controllers.merging(["listeners": "PLAINTEXT://:9092,CONTROLLER://:9093"]) { $1 })
+    @Test func `the controller listener defaults to plaintext only if no listener is secured`() throws {
+        let plain = try Self.node(
+            Self.controllers.merging(["listeners": "PLAINTEXT://:9092,CONTROLLER://:9093"]) { $1 })
         #expect(plain.controllerEndpoint?.protocolName == "PLAINTEXT" && plain.encryptedListeners.isEmpty)
         let named = try Self.node([
             "listeners": "CLIENTS://:9092,CONTROLLER://:9093", Self.map: "CLIENTS:SASL_SSL,CONTROLLER:SSL",
             "controller.listener.names": "CONTROLLER",
         ])
-        #expect(named.controllerEndpoint?.protocolName == "SSL" && named.encryptedListeners == ["CLIENTS", "CONTROLLER"])
+        #expect(
+            named.controllerEndpoint?.protocolName == "SSL" && named.encryptedListeners == ["CLIENTS", "CONTROLLER"])
     }
 
-    @Test func `brokers do not connect without the protocol that is asked for`() throws {
+    @Test func `the inter-broker listener must use the requested protocol`() throws {
         let key = "security.inter.broker.protocol"
         let listeners = ["listeners": "A://:9092,B://:9093", Self.map: "A:PLAINTEXT,B:SSL"]
         #expect(try Self.node(listeners.merging([key: "SSL"]) { $1 }).interBrokerListener == "B")
         let problem = Self.problem(listeners.merging([key: "SASL_SSL"]) { $1 })
         #expect(problem?.key == key && problem?.reason.contains("would connect to A, which has PLAINTEXT") ?? false)
         #expect(Self.problem(listeners.merging([key: "SSL", "inter.broker.listener.name": "A"]) { $1 })?.key == key)
-        // Kafka tells this value of every node that names a listener.
+        // Kafka reports this value for every node that sets the listener name.
         #expect(
-            try Self.node(listeners.merging([key: "PLAINTEXT", "inter.broker.listener.name": "B"]) { $1 }).interBrokerListener
+            try Self.node(listeners.merging([key: "PLAINTEXT", "inter.broker.listener.name": "B"]) { $1 })
+                .interBrokerListener
                 == "B")
     }
 }

@@ -13,7 +13,7 @@ private func layers(
 }
 
 @Suite struct NodeConfigurationTests {
-    @Test func `a flag goes before the environment, that before the file, and that before the default`() throws {
+    @Test func `precedence is flag, environment, file, default`() throws {
         let file = given(["num.partitions": "2", "log.segment.bytes": "2000000", "message.max.bytes": "5"])
         let environment = parseEnvironment([("KAFKA_NUM_PARTITIONS", "3"), ("KAFKA_LOG_SEGMENT_BYTES", "3000000")])
         let flags = given(["num.partitions": "4"], .flag)
@@ -26,32 +26,32 @@ private func layers(
         }
     }
 
-    @Test func `an unknown key is refused with the known one that is meant`() {
+    @Test func `a misspelled setting is rejected with a suggestion`() {
         let problem = #expect(throws: InvalidConfiguration.self) {
             try NodeConfiguration(given(["num.partition": "1"]))
         }
         #expect(problem?.problems.first?.reason.hasSuffix("did you mean num.partitions?") ?? false)
-        // The name that a topic has for it.
+        // The topic-level name of a broker setting.
         let topic = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(given(["retention.ms": "1"])) }
         #expect(topic?.problems.first?.reason.hasSuffix("did you mean log.retention.ms?") ?? false)
     }
 
-    @Test func `unknown keys that are like no known one are told of once, and refused only on demand`() throws {
+    @Test func `other unknown settings yield one warning and are rejected only on request`() throws {
         let values = given(["offsets.topic.min.isr": "1", "my.plug.in": "x", "num.partitions": "2"])
         let node = try NodeConfiguration(values)
         #expect(node.unknownKeys == ["offsets.topic.min.isr", "my.plug.in"] && node.int("num.partitions") == 2)
-        let told = node.warnings.filter { $0.contains("unknown") }
-        #expect(told.count == 1 && told[0].hasPrefix("offsets.topic.min.isr, my.plug.in: "))
+        let warnings = node.warnings.filter { $0.contains("unknown") }
+        #expect(warnings.count == 1 && warnings[0].hasPrefix("offsets.topic.min.isr, my.plug.in: "))
         let refused = #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values, refusesUnknown: true) }
         #expect(refused?.problems.map(\.key) == ["offsets.topic.min.isr", "my.plug.in"])
     }
 
-    @Test func `a node is formatted before its file has logins, and does not start without them`() throws {
+    @Test func `authentication settings are required for startup but not for formatting`() throws {
         let values = given(["listeners": "SASL_PLAINTEXT://:9092", "super.users": "alice"])
         #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(values) }
         let node = try NodeConfiguration(values, isForStart: false)
         #expect(node.startProblems.map(\.key) == ["sasl.enabled.mechanisms", "super.users"])
-        // What concerns the folders counts in any case.
+        // Directory settings are always validated.
         #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(given(["log.dirs": ""]), isForStart: false) }
     }
 
@@ -61,42 +61,44 @@ private func layers(
         ("authorizer.class.name", "x"), ("listeners", "nonsense"), ("listeners", "PLAINTEXT://:1,PLAINTEXT://:2"),
         ("listeners", "PLAINTEXT://a:1,OTHER://b:2"), ("advertised.listeners", "PLAINTEXT://0.0.0.0:1"),
         ("process.roles", "broker"), ("controller.quorum.voters", "1@a:1,2@b:1"),
-        ("controller.quorum.voters", "7@a:1"), ("listeners", "SASL_SSL://a:1"), ("listener.name.other.ssl.client.auth", "none"),
+        ("controller.quorum.voters", "7@a:1"), ("listeners", "SASL_SSL://a:1"),
+        ("listener.name.other.ssl.client.auth", "none"),
         ("inter.broker.listener.name", "OTHER"),
         ("group.consumer.assignors", "uniform,com.example.Own"), ("group.share.assignors", "com.example.Own"),
         ("num.replica.fetchers", "0"), ("principal.builder.class", "com.example.Own"),
         ("log.dirs", "/a,/b,/a"), ("log.dirs", ""), ("group.consumer.session.timeout.ms", "3000"),
         ("group.consumer.min.session.timeout.ms", "50000"), ("group.consumer.heartbeat.interval.ms", "20000"),
     ])
-    func `refuses what is no value, and what would weaken the node`(key: String, value: String) {
+    func `rejects invalid and unsafe values`(key: String, value: String) {
         #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(given([key: value])) }
     }
 
-    @Test func `two names of one thing may not say two things`() throws {
+    @Test func `aliases of a setting must not conflict`() throws {
         #expect(throws: InvalidConfiguration.self) { try NodeConfiguration(given(["broker.id": "7", "node.id": "1"])) }
         #expect(try NodeConfiguration(given(["node.id": "1", "broker.id": "7", "node.id": "7"])).nodeId == 7)
         #expect(try NodeConfiguration(given(["broker.id": "7"]) + given(["node.id": "2"], .flag)).nodeId == 2)
     }
 
-    @Test func `a controller alone has no listener for clients`() {
+    @Test func `a controller-only node rejects client listeners`() {
         let problem = #expect(throws: InvalidConfiguration.self) {
             try NodeConfiguration(
                 given([
-                    "process.roles": "controller", "controller.listener.names": "C", "listeners": "C://a:1,PLAINTEXT://a:2",
+                    "process.roles": "controller", "controller.listener.names": "C",
+                    "listeners": "C://a:1,PLAINTEXT://a:2",
                     "listener.security.protocol.map": "C:PLAINTEXT,PLAINTEXT:PLAINTEXT",
                 ]))
         }
         #expect(problem?.problems.map(\.key) == ["listeners"])
     }
 
-    @Test func `a key that has no effect yet is told of`() throws {
+    @Test func `an unsupported setting yields a warning`() throws {
         let node = try NodeConfiguration(given(["log.remote.copy.lag.ms": "5"]))
         #expect(node.warnings.contains("log.remote.copy.lag.ms has no effect: Martlet does not support it"))
     }
 
     // MARK: Layers
 
-    @Test func `a topic's own value goes before the broker's, the cluster's, the node's and the default`() throws {
+    @Test func `precedence is topic, dynamic broker, cluster, static broker, default`() throws {
         let key = "max.message.bytes"
         let file: KeyValuePairs = ["message.max.bytes": "4"]
         let cluster = ["message.max.bytes": "3"]
@@ -111,7 +113,7 @@ private func layers(
         #expect(all.map(\.source.rawValue) == [1, 2, 3, 4, 5])
     }
 
-    @Test func `hours and minutes count where milliseconds are not given`() throws {
+    @Test func `hours and minutes apply when milliseconds are not set`() throws {
         #expect(try layers()["retention.ms"] == "604800000")
         #expect(try layers(["log.retention.hours": "1"])["retention.ms"] == "3600000")
         #expect(try layers(["log.retention.hours": "1", "log.retention.minutes": "2"])["retention.ms"] == "120000")
@@ -119,16 +121,17 @@ private func layers(
         #expect(try layers(["log.retention.hours": "-1"])["retention.ms"] == "-1")
     }
 
-    @Test func `a number that has choices is one of them`() throws {
+    @Test func `a numeric setting accepts only its allowed values`() throws {
         let level = try #require(KeyTable.topic["compression.gzip.level"])
         #expect(["-1", "1", " 9"].allSatisfy { level.validationError(for: $0) == nil })
         #expect(["-2", "0", "10"].allSatisfy { level.validationError(for: $0) != nil })
     }
 
-    @Test func `a number with spaces around it is that number, wherever it is taken`() throws {
+    @Test func `whitespace around a number is ignored in every layer`() throws {
         let values = ["segment.bytes": "2000000 ", "min.insync.replicas": " +2"]
         for (key, value) in values { #expect(KeyTable.topic[key]?.validationError(for: value) == nil) }
-        let node = try NodeConfiguration(given(["log.roll.hours": "2 ", "auto.create.topics.enable": " False "], .flag))
+        let node = try NodeConfiguration(
+            given(["log.roll.hours": "2 ", "auto.create.topics.enable": " False "], .flag))
         let topic = TopicConfiguration(topic: values, brokerDynamic: [:], clusterDynamic: [:], node: node)
         #expect(topic.segmentBytes == 2_000_000 && topic.minimumInSync == 2)
         #expect(topic.segmentMilliseconds == 7_200_000 && !node.bool("auto.create.topics.enable"))
@@ -140,10 +143,10 @@ private func layers(
             topic: ["cleanup.policy": "compact,delete", "message.timestamp.type": "LogAppendTime"], brokerDynamic: [:],
             clusterDynamic: ["message.max.bytes": "77"], node: node)
         #expect(settings.isCompacted && settings.hasDeletePolicy && settings.usesLogAppendTime)
-        #expect(settings.compression == .lz4 && settings.messageBytesMax == 77)
+        #expect(settings.compression == .lz4 && settings.maxMessageBytes == 77)
     }
 
-    @Test func `a key that is not supported may have Kafka's default, as dumps of settings have it`() {
+    @Test func `an unsupported setting accepts Kafka's default value`() {
         let keys = KeyTable.broker.keys.filter { $0.support == .refused || $0.support == .later }
         #expect(keys.contains { $0.name == "principal.builder.class" && $0.defaultValue != nil })
         for key in keys {

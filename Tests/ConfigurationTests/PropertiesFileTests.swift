@@ -11,31 +11,31 @@ import Testing
         #expect(values == ["a=1", "b=2", "c=xy", "d=", "e=", "f=g h", "i=j"])
     }
 
-    @Test func `a backslash takes the meaning of the next byte away, or gives it one`() {
+    @Test func `backslash escapes are decoded`() {
         let text = #"listeners=PLAINTEXT\://a\:1"# + "\n" + #"a\=b c\td\u00e9\"# + "\n  e\nf=g\\ \nh=\\"
         let values = parseProperties(text).map { "\($0.key)|\($0.value)" }
         #expect(values == ["listeners|PLAINTEXT://a:1", "a=b|c\tdée", "f|g", "h|"])
     }
 
-    @Test func `any line end is one, and a backslash at the very end joins nothing`() {
+    @Test func `all line endings work, and a final backslash is ignored`() {
         for end in ["\n", "\r\n", "\r"] {
             let values = parseProperties(["a=1", "# c", "", "b = x\\", " y", "c\t\\"].joined(separator: end))
             #expect(values.map { "\($0.key)=\($0.value)" } == ["a=1", "b=xy", "c="])
         }
     }
 
-    @Test func `a sign that joins the letter before it hides no equals sign and no line end`() {
+    @Test func `a combining character does not hide an equals sign or a line ending`() {
         let values = parseProperties("a=\u{301}b\nc \u{fe0f}=d\n\u{301}e=f").map { "\($0.key)|\($0.value)" }
         let expected = ["a|\u{301}b", "c|\u{fe0f}=d", "\u{301}e|f"]
         #expect(values.map { Array($0.unicodeScalars) } == expected.map { Array($0.unicodeScalars) })
     }
 
-    @Test func `an escaped letter beyond the first 65,536 takes two escapes`() {
+    @Test func `surrogate pair escapes are decoded`() {
         let values = parseProperties(#"a=\ud83d\ude00x"# + "\n" + #"b=\ud83dx"# + "\n" + #"c=\u00"#)
         #expect(values.map(\.value) == ["😀x", "\u{fffd}x", "\0"])
     }
 
-    @Test func `a value is found by its file and line, where it begins`() {
+    @Test func `a value records its file and first line`() {
         let values = parseProperties("# c\r\n\r\na=1\\\r\n2\r\nb=3", file: "x/server.properties")
         #expect(values.map(\.source) == ["x/server.properties:3", "x/server.properties:5"])
         #expect(values.map(\.value) == ["12", "3"])
@@ -60,7 +60,9 @@ import Testing
     @Test func `a comment may be in any encoding, a value may not`() throws {
         let comment = Array("a=1\n  # Gr".utf8) + [0xf6, 0xdf] + Array("e\nb=2".utf8)
         #expect(parseProperties(try propertiesText(comment)).map(\.value) == ["1", "2"])
-        let error = #expect(throws: TextEncodingError.self) { try propertiesText(Array("a=1\nb=".utf8) + [0xe4, 0x0a]) }
+        let error = #expect(throws: TextEncodingError.self) {
+            try propertiesText(Array("a=1\nb=".utf8) + [0xe4, 0x0a])
+        }
         #expect(error?.line == 2)
         // The previous line continues here, so this is a value.
         #expect(throws: TextEncodingError.self) { try propertiesText(Array("a=1\\\n#".utf8) + [0xe4, 0x0a]) }

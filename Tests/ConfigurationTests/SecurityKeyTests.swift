@@ -1,11 +1,11 @@
-// Keys and names of security that are typed wrongly, and the file with logins.
+// Tests misspelled security settings and the JAAS file.
 
 import Basics
 import Configuration
 import Testing
 
 @Suite struct SecurityKeyTests {
-    private static let sound = [
+    private static let validSettings = [
         "listeners": "CLIENTS://127.0.0.1:9092", "listener.security.protocol.map": "CLIENTS:SASL_SSL",
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.clients.plain.sasl.jaas.config": "PlainLoginModule required user_a=\"b\";",
@@ -14,12 +14,12 @@ import Testing
     private static func node(
         _ changes: [String: String?], logins: String? = nil, variables: [(name: String, value: String)] = []
     ) throws -> NodeConfiguration {
-        var settings = sound
+        var settings = validSettings
         for (key, value) in changes { settings[key] = value }
         let values = settings.map { ConfiguredValue(key: $0.key, value: $0.value, origin: .file) }
         return try NodeConfiguration(
             values + parseEnvironment(variables),
-            readLogins: { _ in logins.map { JaasFile($0) } ?? JaasFile(problem: "no such file") })
+            readJaasFile: { _ in logins.map { JaasFile($0) } ?? JaasFile(problem: "no such file") })
     }
 
     private static func reason(_ changes: [String: String?], logins: String? = nil) -> String {
@@ -40,22 +40,27 @@ import Testing
         ("listener.name.clients.PLAIN.sasl.jaas.config", "x", "listener.name.clients.plain.sasl.jaas.config"),
         ("listener.name.clients.plain.sasl.jaas.conf", "x", "listener.name.clients.plain.sasl.jaas.config"),
         ("listener.name.clients.scram.sasl.jaas.config", "x", "scram-sha-512"),
-        ("ssl.keystore.locaton", "/x", "ssl.keystore.location"), ("sasl.enabled.mechanism", "PLAIN", "sasl.enabled.mechanisms"),
+        ("ssl.keystore.locaton", "/x", "ssl.keystore.location"),
+        ("sasl.enabled.mechanism", "PLAIN", "sasl.enabled.mechanisms"),
         ("ssl.client.auth", "require", "required"), ("sasl.enabled.mechanisms", "SCRAM-SHA512", "SCRAM-SHA-512"),
-        ("sasl.enabled.mechanisms", "SCRAM", "SCRAM-SHA-512"), ("listener.security.protocol.map", "CLIENTS:TLS", "SASL_SSL"),
-        ("listener.security.protocol.map", "CLIENT:SASL_SSL", "CLIENTS"), ("security.inter.broker.protocol", "TLS", "SASL_SSL"),
+        ("sasl.enabled.mechanisms", "SCRAM", "SCRAM-SHA-512"),
+        ("listener.security.protocol.map", "CLIENTS:TLS", "SASL_SSL"),
+        ("listener.security.protocol.map", "CLIENT:SASL_SSL", "CLIENTS"),
+        ("security.inter.broker.protocol", "TLS", "SASL_SSL"),
     ])
-    func `what is typed wrongly stops the start with what is expected`(key: String, value: String, expected: String) {
+    func `a typo fails startup and names the expected text`(key: String, value: String, expected: String) {
         let reason = Self.reason([key: value])
         #expect(reason.contains(expected), "\(reason)")
     }
 
-    @Test func `whoever listens for all without a login is told so once`() throws {
+    @Test func `public listeners without authentication yield one warning`() throws {
         func warnings(_ changes: [String: String?]) throws -> [String] {
             try Self.node(changes).warnings.filter { $0.contains("no login is needed") }
         }
         let everywhere = "A://:9092,B://10.0.0.1:9093"
-        let open = try warnings(["listeners": everywhere, "listener.security.protocol.map": "A:PLAINTEXT,B:SSL,CLIENTS:SSL"])
+        let open = try warnings([
+            "listeners": everywhere, "listener.security.protocol.map": "A:PLAINTEXT,B:SSL,CLIENTS:SSL",
+        ])
         #expect(open.count == 1 && open[0].contains("A://:9092, B://10.0.0.1:9093") && open[0].contains("SASL_SSL"))
         let closed = try warnings([
             "listeners": everywhere, "listener.security.protocol.map": "A:SASL_SSL,B:SSL,CLIENTS:SSL",
@@ -64,7 +69,7 @@ import Testing
         ])
         #expect(closed.isEmpty)
         #expect(try warnings([:]).isEmpty)
-        // Access rules leave those without a login nothing, unless somebody allows it.
+        // ACLs deny unauthenticated clients unless a setting allows them.
         let rules = [
             "listeners": "A://:9092", "listener.security.protocol.map": "A:PLAINTEXT,CLIENTS:SSL",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -74,25 +79,32 @@ import Testing
         #expect(try warnings(rules.merging(["super.users": "User:a;User:ANONYMOUS"]) { $1 }).count == 1)
     }
 
-    // MARK: The file with logins
+    // MARK: JAAS file
 
     private static let key = "listener.name.clients.plain.sasl.jaas.config"
 
-    @Test func `a file with logins counts where no key has them, that of the listener first`() throws {
+    @Test func `the JAAS file is a fallback, and its listener section takes precedence`() throws {
         let file = """
             KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_all="1"; };
             clients.KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_own="2"; };
             """
-        let variables = [(name: "KAFKA_OPTS", value: "-Xmx1G '-Djava.security.auth.login.config=/etc/kafka/jaas.conf' -Dx=y")]
+        let variables = [
+            (name: "KAFKA_OPTS", value: "-Xmx1G '-Djava.security.auth.login.config=/etc/kafka/jaas.conf' -Dx=y")
+        ]
         let named = try Self.node([Self.key: nil], logins: file, variables: variables)
         #expect(named[JaasFile.key] == "/etc/kafka/jaas.conf")
-        #expect(named.login("CLIENTS", "PLAIN")?.users == ["own": "2"])
-        #expect(try Self.node([:], logins: file, variables: variables).login("CLIENTS", "PLAIN")?.users == ["a": "b"])
+        #expect(named.jaasEntry("CLIENTS", mechanism: "PLAIN")?.users == ["own": "2"])
+        #expect(
+            try Self.node([:], logins: file, variables: variables).jaasEntry("CLIENTS", mechanism: "PLAIN")?.users == [
+                "a": "b"
+            ])
         let rest = file.replacing("clients.", with: "others.")
-        #expect(try Self.node([Self.key: nil, JaasFile.key: "/x"], logins: rest).login("CLIENTS", "PLAIN")?.users == ["all": "1"])
+        #expect(
+            try Self.node([Self.key: nil, JaasFile.key: "/x"], logins: rest).jaasEntry("CLIENTS", mechanism: "PLAIN")?
+                .users == ["all": "1"])
     }
 
-    @Test func `a file with logins that cannot be used is explained, without its passwords`() {
+    @Test func `an unusable JAAS file is reported without revealing passwords`() {
         let changes: [String: String?] = [Self.key: nil, JaasFile.key: "/etc/jaas.conf"]
         #expect(Self.reason(changes).contains("/etc/jaas.conf, for CLIENTS: no such file"))
         let foreign = Self.reason(
@@ -100,7 +112,7 @@ import Testing
         #expect(foreign.contains("only Krb5LoginModule, not PlainLoginModule") && !foreign.contains("secret"))
         let broken = Self.reason(changes, logins: "KafkaServer { PlainLoginModule required password=secret word; };")
         #expect(broken.contains("quotation marks") && !broken.contains("secret") && !broken.contains("word;"))
-        // Nobody reads it for a plain listener.
+        // The file is not read for a plaintext listener.
         #expect(Self.reason(changes.merging(["listener.security.protocol.map": "CLIENTS:PLAINTEXT"]) { $1 }).isEmpty)
     }
 }

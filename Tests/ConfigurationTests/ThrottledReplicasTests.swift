@@ -15,7 +15,7 @@ import Testing
     }
 
     @Test(arguments: ["0", "0:", ":1", "0:1:2", "a:b", "0:1,", "-1:2", "0-1", "*,0:1"])
-    func `takes no nonsense`(_ text: String) {
+    func `rejects malformed lists`(_ text: String) {
         #expect(ThrottledReplicas(text) == nil)
         #expect(KeyTable.topic["leader.replication.throttled.replicas"]?.validationError(for: text) != nil)
     }

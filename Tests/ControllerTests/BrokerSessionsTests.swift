@@ -1,4 +1,4 @@
-// Who lives, as the active controller hears it.
+// Tests how the active controller tracks broker liveness.
 
 import Basics
 import Controller
@@ -9,7 +9,7 @@ import Testing
     private let one = NodeId(1)
     private let two = NodeId(2)
 
-    @Test func `a broker is overdue when it was silent for the timeout, but not the controller's own`() {
+    @Test func `broker sessions time out, except on the controller's own node`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: .none, now: Self.at(0))
         #expect(sessions.deadline == Self.at(9) && sessions.overdue(at: Self.at(8)).isEmpty)
@@ -29,7 +29,7 @@ import Testing
         #expect(!sessions.isAlive(two, now: Self.at(10)))
     }
 
-    @Test func `a broker whose connection has ended is probed until it is heard, and has ended if its machine refuses`() {
+    @Test func `a disconnected broker is probed, and a refused connection marks it dead`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: .none, now: Self.at(0))
         #expect(sessions.takeProbes(at: Self.at(0)) == [two], "the former controller may have died with it")
@@ -45,7 +45,7 @@ import Testing
         #expect(sessions.endProbe(two, isRefused: true, now: Self.at(5)) == true)
     }
 
-    @Test func `of many brokers that end together some are probed in each turn`() {
+    @Test func `probes of many disconnected brokers are spread over iterations`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         let brokers = (2...100).map { NodeId($0) }
         sessions.begin(brokers, at: .none, now: Self.at(0))
@@ -58,7 +58,7 @@ import Testing
         #expect(probed == brokers)
     }
 
-    @Test func `another process gets the id of a broker without a connection only when that one does not come back`() {
+    @Test func `a disconnected broker's id is reusable only if it does not reconnect`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: .zero, now: Self.at(0))
         sessions.connectionEnded(two, now: Self.at(1))
@@ -67,7 +67,7 @@ import Testing
         #expect(sessions.isAlive(two, now: Self.at(10)))
     }
 
-    @Test func `only who was heard is known to live, so that a restart after a change of the controller need not wait`() {
+    @Test func `liveness requires a heartbeat, so a restart after failover need not wait`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([two], at: .none, now: Self.at(0))
         #expect(!sessions.isAlive(two, now: Self.at(1)))
@@ -77,33 +77,34 @@ import Testing
         #expect(!sessions.isAlive(two, now: Self.at(3)))
     }
 
-    @Test func `a broker that stops goes when all others have seen its handover, but for the controller's own`() {
+    @Test func `controlled shutdown waits for all remote brokers to see the handover`() {
         let three = NodeId(3)
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two, three], at: Offset(10), now: Self.at(0))
         sessions.recordHeartbeat(three, isStopping: true, appliedOffset: Offset(20), now: Self.at(1))
         sessions.recordControlledShutdown(three, at: Offset(25), now: Self.at(1))
         #expect(
-            !sessions.haveAppliedShutdown(of: three, [one, two], now: Self.at(2)), "who was not heard has seen nothing")
+            !sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(2)),
+            "who was not heard has seen nothing")
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: Offset(24), now: Self.at(1))
-        #expect(!sessions.haveAppliedShutdown(of: three, [one, two], now: Self.at(2)))
+        #expect(!sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(2)))
         sessions.recordHeartbeat(three, isStopping: true, appliedOffset: Offset(26), now: Self.at(2))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: Offset(25), now: Self.at(2))
-        #expect(sessions.haveAppliedShutdown(of: three, [one, two], now: Self.at(2)))
+        #expect(sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(2)))
     }
 
-    @Test func `a broker that is heard and does not follow the metadata is waited for as long as a silent one`() {
+    @Test func `a broker with stalled metadata is awaited as long as a silent broker`() {
         let three = NodeId(3)
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two, three], at: Offset(10), now: Self.at(0))
         sessions.recordHeartbeat(three, isStopping: true, appliedOffset: Offset(20), now: Self.at(100))
         sessions.recordControlledShutdown(three, at: Offset(25), now: Self.at(100))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: Offset(24), now: Self.at(108))
-        #expect(!sessions.haveAppliedShutdown(of: three, [one, two], now: Self.at(108)))
-        #expect(sessions.haveAppliedShutdown(of: three, [one, two], now: Self.at(109)))
+        #expect(!sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(108)))
+        #expect(sessions.haveAppliedShutdown(of: three, others: [one, two], now: Self.at(109)))
     }
 
-    @Test func `the number of replicas that a broker has files for counts until its session ends`() {
+    @Test func `a broker's replica capacity applies until its session ends`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: .none, now: Self.at(0))
         sessions.recordHeartbeat(one, isStopping: false, appliedOffset: .zero, now: Self.at(1))
@@ -114,12 +115,12 @@ import Testing
     }
 
     @Test
-    func `under a new controller a broker that stops waits until others have seen all that the former one decided`() {
+    func `after failover, shutdown waits for brokers to see the old controller's records`() {
         var sessions = BrokerSessions(timeout: .seconds(9), local: one)
         sessions.begin([one, two], at: Offset(10), now: Self.at(0))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: Offset(9), now: Self.at(1))
-        #expect(!sessions.haveAppliedShutdown(of: NodeId(3), [two], now: Self.at(2)))
+        #expect(!sessions.haveAppliedShutdown(of: NodeId(3), others: [two], now: Self.at(2)))
         sessions.recordHeartbeat(two, isStopping: false, appliedOffset: Offset(10), now: Self.at(2))
-        #expect(sessions.haveAppliedShutdown(of: NodeId(3), [two], now: Self.at(2)))
+        #expect(sessions.haveAppliedShutdown(of: NodeId(3), others: [two], now: Self.at(2)))
     }
 }

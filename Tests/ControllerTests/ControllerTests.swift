@@ -1,4 +1,4 @@
-// The decisions on topics and configurations, without a broker around them.
+// Tests the controller's topic and configuration logic without a broker.
 
 import Basics
 import ClusterImage
@@ -7,7 +7,7 @@ import Controller
 import Testing
 import WireProtocol
 
-/// A controller that replays what it decides at once.
+/// A controller that replays its records immediately.
 private struct World {
     var controller: Controller
 
@@ -95,10 +95,10 @@ private struct World {
 }
 
 @Suite struct ControllerTests {
-    @Test func `a transaction that a former controller left open is made void, so that later records count`() throws {
+    @Test func `a transaction left open by the previous controller is aborted`() throws {
         var world = try World()
         #expect(world.controller.abandonTransaction().isEmpty)
-        world.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), 0)])
+        world.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), version: 0)])
         world.commit(world.controller.abandonTransaction())
         #expect(world.create("t").errorCode == .none)
         #expect(world.controller.image.topic(named: "t") != nil)
@@ -117,7 +117,7 @@ private struct World {
         }
         let leaders = topic.partitions.values.map(\.leader)
         for id in 1...3 { #expect(leaders.count { $0 == NodeId(Int32(id)) } == 2) }
-        #expect(world.controller.image.configuration(.topic, "t") == ["retention.ms": "5"])
+        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "5"])
     }
 
     @Test func `a dry run changes nothing`() throws {
@@ -130,12 +130,12 @@ private struct World {
     @Test(arguments: [
         "", ".", "..", "a/b", "a b", "ä", "a:b", String(repeating: "x", count: 250), "bad\u{0}name",
     ])
-    func `refuses a name that is none`(name: String) throws {
+    func `rejects invalid topic names`(name: String) throws {
         var world = try World()
         #expect(world.create(name).errorCode == .invalidTopicException)
     }
 
-    @Test func `takes the longest name and all legal letters`() throws {
+    @Test func `accepts the longest name and all legal characters`() throws {
         var world = try World()
         #expect(world.create(String(repeating: "x", count: 249)).errorCode == .none)
         #expect(world.create("aZ09._-").errorCode == .none)
@@ -190,7 +190,9 @@ private struct World {
                 })
         }
         let refused = create(["a": 9999, "b": 1, "c": 1])
-        #expect(refused.records.isEmpty && refused.reply.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
+        #expect(
+            refused.records.isEmpty
+                && refused.reply.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
         #expect(refused.reply.topics.last?.errorMessage == "Excessively large number of partitions per request.")
         let made = create(["a": 9999, "b": 1])
         #expect(made.reply.topics.map(\.errorCode) == [.none, .none])
@@ -212,7 +214,7 @@ private struct World {
         #expect(grow(["a": 19_998, "b": 2, "nosuch": .max]) == [.none, .none, .unknownTopicOrPartition])
     }
 
-    @Test func `a broker whose folders are all cordoned gets no new replica, and keeps those that it has`() throws {
+    @Test func `a fully cordoned broker keeps its replicas and gets no new ones`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[3, 1]])
         let all = try #require(cluster.controller.image.brokers[NodeId(3)]?.directories)
@@ -223,18 +225,29 @@ private struct World {
                 let here = CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = [3] }
                 $0.topics = [
                     CreateTopicsRequest.CreatableTopic {
-                        ($0.name, $0.numPartitions, $0.replicationFactor, $0.assignments) = ("u", -1, -1, [here])
+                        $0.name = "u"
+                        $0.numPartitions = -1
+                        $0.replicationFactor = -1
+                        $0.assignments = [here]
                     }
                 ]
             })
-        #expect(created.reply.topics[0].errorCode == .invalidReplicaAssignment && created.reply.topics[0].errorMessage == reason)
+        #expect(
+            created.reply.topics[0].errorCode == .invalidReplicaAssignment
+                && created.reply.topics[0].errorMessage == reason)
         func move(_ topic: String, to replicas: [Int32]) -> String? {
             let decision = cluster.controller.alterReassignments(
                 AlterPartitionReassignmentsRequest {
                     let asked = AlterPartitionReassignmentsRequest.ReassignablePartition {
-                        ($0.partitionIndex, $0.replicas) = (0, replicas)
+                        $0.partitionIndex = 0
+                        $0.replicas = replicas
                     }
-                    $0.topics = [.init { ($0.name, $0.partitions) = (topic, [asked]) }]
+                    $0.topics = [
+                        .init {
+                            $0.name = topic
+                            $0.partitions = [asked]
+                        }
+                    ]
                 })
             return decision.reply.responses[0].partitions[0].errorMessage
         }
@@ -260,7 +273,14 @@ private struct World {
         _ = world.create("t", partitions: 2, factor: 2)
         #expect(world.grow("t", to: 2) == .invalidPartitions)
         let same = world.controller.createPartitions(
-            CreatePartitionsRequest { $0.topics = [.init { ($0.name, $0.count) = ("t", 2) }] })
+            CreatePartitionsRequest {
+                $0.topics = [
+                    .init {
+                        $0.name = "t"
+                        $0.count = 2
+                    }
+                ]
+            })
         #expect(same.reply.results[0].errorMessage == "Topic already has 2 partition(s).")
         #expect(world.grow("t", to: 1) == .invalidPartitions)
         #expect(world.grow("nosuch", to: 4) == .unknownTopicOrPartition)
@@ -272,7 +292,7 @@ private struct World {
         #expect(topic.partitions.values.allSatisfy { $0.replicas.count == 2 })
     }
 
-    @Test func `topics whose contents are found by the number of partitions keep it`() throws {
+    @Test func `topics that locate data by partition count cannot grow`() throws {
         var world = try World()
         _ = world.create("__consumer_offsets", partitions: 2)
         #expect(world.grow("__consumer_offsets", to: 4) == .invalidRequest)
@@ -300,7 +320,7 @@ private struct World {
         #expect(decision.reply.responses.map(\.errorCode) == [.none, .unknownTopicOrPartition, .unknownTopicId])
         #expect(decision.reply.responses[0].name == "a")
         #expect(world.controller.image.topicIds.keys.sorted() == ["b"])
-        #expect(world.controller.image.configuration(.topic, "a").isEmpty)
+        #expect(world.controller.image.configuration(.topic, name: "a").isEmpty)
         #expect(world.create("a").topicId != first.topicId)
     }
 
@@ -314,7 +334,8 @@ private struct World {
             }
         }
         let entries = [
-            entry("a", "b"), entry("a"), entry(nil), entry("b"), entry("b"), entry(nil, "c"), entry(nil, "c"), entry(nil, "d"),
+            entry("a", "b"), entry("a"), entry(nil), entry("b"), entry("b"), entry(nil, "c"), entry(nil, "c"),
+            entry(nil, "d"),
             entry("d"),
         ]
         let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topics = entries })
@@ -322,8 +343,9 @@ private struct World {
         #expect(codes == [.invalidRequest, .none] + Array(repeating: .invalidRequest, count: 4))
         world.commit(decision.records)
         #expect(world.controller.image.topicIds.keys.sorted() == ["b", "c", "d", "e"])
-        // A name that is there twice counts for nothing, and the id beside it is the only one.
-        let again = world.controller.deleteTopics(DeleteTopicsRequest { $0.topics = [entry("e"), entry("e"), entry(nil, "e")] })
+        // A duplicated name is ignored, so the ID is the only reference to the topic.
+        let again = world.controller.deleteTopics(
+            DeleteTopicsRequest { $0.topics = [entry("e"), entry("e"), entry(nil, "e")] })
         #expect(again.reply.responses.map(\.errorCode) == [.invalidRequest, .none] && again.records.count == 1)
     }
 
@@ -344,13 +366,13 @@ private struct World {
         }
         #expect(firsts == [0, 1000, 2000] && world.controller.hasProducerIds)
         let last = ProducerIdsRecord { $0.nextProducerId = .max - 999 }
-        world.commit([VersionedRecord(.producerIds(last), 0)])
+        world.commit([VersionedRecord(.producerIds(last), version: 0)])
         #expect(!world.controller.hasProducerIds)
     }
 
     // MARK: Configurations
 
-    @Test func `refuses wrong keys and values with Kafka's words`() throws {
+    @Test func `rejects invalid settings with Kafka's error messages`() throws {
         var world = try World()
         _ = world.create("t")
         let unknown = world.alter(2, "t", "retention.mss", "1")
@@ -366,10 +388,10 @@ private struct World {
         #expect(world.alter(2, "t", "retention.ms", "1", nil).code == .unknownServerError)
         #expect(world.alter(2, "t", "retention.ms", "1", .append).code == .invalidConfig)
         #expect(world.alter(7, "t", "retention.ms", "1").code == .invalidRequest)
-        #expect(world.controller.image.configuration(.topic, "t").isEmpty)
+        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
     }
 
-    @Test func `refuses values that are right one by one and make no sense together`() throws {
+    @Test func `rejects invalid combinations of valid values`() throws {
         var world = try World()
         let wrong = world.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"])
         #expect(wrong.errorCode == .invalidConfig)
@@ -384,7 +406,7 @@ private struct World {
         }
     }
 
-    @Test func `changes brokers only in what can change while they run`() throws {
+    @Test func `only dynamic broker settings can be altered`() throws {
         var world = try World()
         #expect(world.alter(4, "", "log.cleaner.threads", "2").code == .none)
         #expect(world.alter(4, "1", "max.connections", "20").code == .none)
@@ -393,44 +415,45 @@ private struct World {
         let other = world.alter(4, "2", "max.connections", "20")
         #expect(other.code == .invalidRequest)
         #expect(other.message == "Unexpected broker id, expected 1, but received 2")
-        #expect(world.controller.image.configuration(.broker, "1") == ["max.connections": "20"])
+        #expect(world.controller.image.configuration(.broker, name: "1") == ["max.connections": "20"])
     }
 
-    @Test func `what each broker has for itself is not set for all at once`() throws {
+    @Test func `per-broker settings cannot be set cluster-wide`() throws {
         var world = try World()
         let refused = world.alter(4, "", "cordoned.log.dirs", "*")
         #expect(refused.code == .invalidRequest)
         #expect(
             refused.message
-                == "Cannot update these configs at default cluster level, broker id must be specified: [cordoned.log.dirs]")
+                == "Cannot update these configs at default cluster level, broker id must be specified: [cordoned.log.dirs]"
+        )
         for key in ["max.connections", "max.connection.creation.rate", "num.network.threads"] {
             #expect(world.alter(4, "", key, "20").code == .none, "\(key)")
         }
-        #expect(world.controller.image.configuration(.broker, "")["cordoned.log.dirs"] == nil)
+        #expect(world.controller.image.configuration(.broker, name: "")["cordoned.log.dirs"] == nil)
     }
 
-    @Test func `adds to lists, takes from them, and forgets values`() throws {
+    @Test func `supports append, subtract and delete operations`() throws {
         var world = try World()
         _ = world.create("t")
         #expect(world.alter(2, "t", "cleanup.policy", "compact", .append).code == .none)
-        #expect(world.controller.image.configuration(.topic, "t")["cleanup.policy"] == "delete,compact")
-        // What is there already keeps its place.
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
+        // Existing items keep their position.
         #expect(world.alter(2, "t", "cleanup.policy", "delete", .append).code == .none)
-        #expect(world.controller.image.configuration(.topic, "t")["cleanup.policy"] == "delete,compact")
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
         #expect(world.alter(2, "t", "cleanup.policy", "delete", .subtract).code == .none)
-        #expect(world.controller.image.configuration(.topic, "t")["cleanup.policy"] == "compact")
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "compact")
         #expect(world.alter(2, "t", "cleanup.policy", nil, .delete).code == .none)
-        #expect(world.controller.image.configuration(.topic, "t").isEmpty)
+        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
     }
 
-    @Test func `the older call forgets what it does not name`() throws {
+    @Test func `legacy AlterConfigs removes omitted settings`() throws {
         var world = try World()
         _ = world.create("t", ["retention.ms": "5", "segment.ms": "6"])
         #expect(world.alter(2, "t", "retention.ms", "7", replacesAll: true).code == .none)
-        #expect(world.controller.image.configuration(.topic, "t") == ["retention.ms": "7"])
+        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "7"])
     }
 
-    @Test func `a resource or a key that stands there twice is refused`() throws {
+    @Test func `duplicate resources and settings are rejected`() throws {
         var world = try World()
         _ = world.create("t")
         let change = ConfigurationChange(key: "retention.ms", operation: .set, value: "5")
@@ -442,10 +465,10 @@ private struct World {
         #expect(keys.reply.map(\.code) == [.invalidRequest])
     }
 
-    @Test func `a setting that Apache Kafka forgets is refused while one of its controllers votes`() throws {
+    @Test func `a setting that Apache Kafka drops is rejected while a Kafka controller is a voter`() throws {
         var world = try World()
         let kafka = RegisterControllerRecord { $0.controllerId = 7 }
-        world.commit([VersionedRecord(.registerController(kafka), 0)])
+        world.commit([VersionedRecord(.registerController(kafka), version: 0)])
         #expect(world.create("before", [:]).errorCode == .none)
         #expect(world.alter(2, "before", "durability", "fsync").code == .none)
         func gaps(voters: Set<NodeId>) -> FeatureGaps {
@@ -462,7 +485,7 @@ private struct World {
             let result = world.alter(type, name, key, value)
             #expect(result.code == .invalidConfig && result.message == "\(key) \(reason)")
         }
-        // Others work, and what was set can be taken back.
+        // Other settings work, and existing values can be deleted.
         #expect(world.alter(2, "before", "retention.ms", "1000").code == .none)
         #expect(world.alter(2, "before", "durability", nil, .delete).code == .none)
         world.controller.featureGaps = gaps(voters: [NodeId(1)])

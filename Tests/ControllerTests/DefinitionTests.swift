@@ -1,4 +1,4 @@
-// Changes of AMQP's definitions: their conditions, the topics of queues, and nodes that would forget them.
+// Tests AMQP definition changes: preconditions, queue topics, and nodes that would drop definitions.
 
 import Basics
 import ClusterImage
@@ -22,12 +22,14 @@ extension ReplicatedCluster {
 
     @discardableResult
     fileprivate mutating func declare(_ topic: String) -> ResourceResult {
-        define((.set, QueueConfiguration.declarationKey, "table"), (.set, QueueConfiguration.queueKey, "true"), topic: topic)
+        define(
+            (.set, QueueConfiguration.declarationKey, "table"), (.set, QueueConfiguration.queueKey, "true"),
+            topic: topic)
     }
 }
 
 @Suite struct DefinitionTests {
-    @Test func `the first declare wins, and a removal hits only what its broker has seen`() throws {
+    @Test func `the first declare wins, and a delete applies only to the version its broker saw`() throws {
         var cluster = try ReplicatedCluster()
         cluster.define((.append, "k", "first"))
         cluster.define((.append, "k", "second"))
@@ -35,29 +37,34 @@ extension ReplicatedCluster {
         #expect(cluster.controller.image.amqpDefinition("k") == "first")
         cluster.define((.subtract, "k", "first"), (.append, "k", "third"))
         #expect(cluster.controller.image.amqpDefinition("k") == "third")
-        #expect(cluster.define((.delete, "k", nil), (.set, "long", String(repeating: "x", count: 40_000))).code == .invalidConfig)
+        #expect(
+            cluster.define((.delete, "k", nil), (.set, "long", String(repeating: "x", count: 40_000))).code
+                == .invalidConfig)
         #expect(cluster.controller.image.amqpDefinition("k") == "third")
         cluster.define((.delete, "k", nil))
         #expect(!cluster.controller.image.hasAmqpDefinitions)
     }
 
-    @Test func `no client changes the groups that have them`() throws {
+    @Test func `clients cannot alter the groups that store definitions`() throws {
         let change = ResourceChange(type: 32, name: DefinitionShard.name(for: "k"), changes: [], replacesAll: true)
         #expect(
-            try ReplicatedCluster().controller.alterConfigurations([change], validateOnly: false).reply[0].code == .invalidRequest)
+            try ReplicatedCluster().controller.alterConfigurations([change], validateOnly: false).reply[0].code
+                == .invalidRequest)
     }
 
     @Test(arguments: [(1, 1, nil), (5, 3, "2")] as [(Int, Int, String?)])
-    func `a queue outlives a node where there are enough`(brokers: Int, replicas: Int, minimum: String?) throws {
+    func `a queue is replicated when there are enough nodes`(brokers: Int, replicas: Int, minimum: String?) throws {
         var cluster = try ReplicatedCluster(brokers: brokers)
         #expect(cluster.declare("queue.a.b").code == .none && cluster.declare("queue.a_b").code == .none)
-        let settings = cluster.controller.image.configuration(.topic, "queue.a_b")
+        let settings = cluster.controller.image.configuration(.topic, name: "queue.a_b")
         #expect(cluster.controller.image.topic(named: "queue.a_b")?.partitions[0]?.replicas.count == replicas)
         #expect(settings["min.insync.replicas"] == minimum && (settings["durability"] == "fsync") == (replicas == 1))
     }
 
     @Test(arguments: [[:], ["default.replication.factor": "3"]], [false, true])
-    func `a queue declared while a broker stops or is stopped has all its replicas`(settings: [String: String], isStopped: Bool)
+    func `a queue declared while a broker stops or is stopped has all its replicas`(
+        settings: [String: String], isStopped: Bool
+    )
         throws
     {
         var cluster = try ReplicatedCluster(settings)
@@ -80,10 +87,12 @@ extension ReplicatedCluster {
         #expect(cluster.controller.image.topics[topic.id] == nil)
     }
 
-    @Test func `while Apache Kafka votes nothing is declared, and all can be deleted`() throws {
+    @Test func `with an Apache Kafka voter, declares fail and deletes succeed`() throws {
         var cluster = try ReplicatedCluster()
         cluster.define((.set, "k", "v"))
-        cluster.commit([VersionedRecord(.registerController(RegisterControllerRecord { $0.controllerId = 7 }), 0)])
+        cluster.commit([
+            VersionedRecord(.registerController(RegisterControllerRecord { $0.controllerId = 7 }), version: 0)
+        ])
         cluster.controller.featureGaps = FeatureGaps(
             cluster.controller.image, voters: [NodeId(1), NodeId(7)], local: NodeId(1), software: [NodeId(7): .kafka])
         for refused in [cluster.define((.append, "other", "v")), cluster.declare("queue.q")] {

@@ -1,4 +1,4 @@
-// Delegation tokens: who gets one, how long it counts, and who may change that.
+// Tests delegation token creation, lifetime and permissions.
 
 import Basics
 import ClusterImage
@@ -9,7 +9,9 @@ import WireProtocol
 @Suite struct DelegationTokenTests {
     private static let day: Int64 = 86_400_000
     private static let start = Timestamp(milliseconds: 1_000_000)
-    private static let (alice, bob, carol) = (Principal(user: "alice"), Principal(user: "bob"), Principal(user: "carol"))
+    private static let alice = Principal(user: "alice")
+    private static let bob = Principal(user: "bob")
+    private static let carol = Principal(user: "carol")
 
     private var cluster: ReplicatedCluster
 
@@ -34,7 +36,7 @@ import WireProtocol
         return decision.reply
     }
 
-    /// Changes the end of a token `days` after the start. Returns the error, and the days from the start to the new end.
+    /// Changes a token's expiry `days` after the start. Returns the error and the new expiry in days from the start.
     private mutating func change(
         _ id: String, period: Int64 = -1, isExpiry: Bool = false, by requester: Principal = alice, after days: Int64 = 0
     ) -> (ErrorCode, Int64) {
@@ -45,7 +47,7 @@ import WireProtocol
         return (decision.reply.errorCode, end == 0 ? 0 : (end - Self.start.milliseconds) / Self.day)
     }
 
-    @Test mutating func `a token counts for a day, and with renewals for a week`() {
+    @Test mutating func `a token is valid for a day and renewable for a week`() {
         let token = create()
         #expect(token.expiryTimestampMs == Self.start.milliseconds + Self.day)
         #expect(token.maxTimestampMs == Self.start.milliseconds + 7 * Self.day)
@@ -57,7 +59,7 @@ import WireProtocol
         #expect(change(token.tokenId, period: 1, isExpiry: true, after: 8) == (.delegationTokenExpired, 0))
     }
 
-    @Test mutating func `a client may ask for a shorter life, and for no longer one`() {
+    @Test mutating func `a client can shorten but not extend the maximum lifetime`() {
         #expect(create(life: 1000).expiryTimestampMs == Self.start.milliseconds + 1000)
         #expect(create(life: .max).maxTimestampMs == Self.start.milliseconds + 7 * Self.day)
     }
@@ -74,7 +76,7 @@ import WireProtocol
     }
 
     @Test mutating func `owners and renewers are users whose names are not too long`() {
-        let long = Principal(user: String(repeating: "x", count: Principal.nameMax + 1))
+        let long = Principal(user: String(repeating: "x", count: Principal.maxName + 1))
         let group = Principal(type: "Group", name: "g")
         #expect(create(owner: group).errorCode == .invalidPrincipalType)
         #expect(create(renewers: [group]).errorCode == .invalidPrincipalType)
@@ -83,7 +85,7 @@ import WireProtocol
         #expect(cluster.controller.image.delegationTokens.isEmpty)
     }
 
-    @Test mutating func `ended tokens are removed, a thousand at a time`() {
+    @Test mutating func `expired tokens are removed a thousand at a time`() {
         for _ in 0..<1001 { _ = create(life: 1000) }
         let kept = create()
         #expect(cluster.controller.removeExpiredTokens(at: Self.start).isEmpty)

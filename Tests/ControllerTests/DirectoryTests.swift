@@ -1,4 +1,4 @@
-// Log folders in the metadata (KIP-858): assignments, and what is left when one fails.
+// Tests log directory assignments and failures in the metadata (KIP-858).
 
 import Basics
 import ClusterImage
@@ -12,8 +12,7 @@ import WireProtocol
     private static let second = Uuid(high: 1, low: 2)
     private static let broker = NodeId(1)
 
-    /// A controller with one broker of two folders, the features of a new cluster, and a topic of two partitions, one in
-    /// each folder.
+    /// A controller with default features, one broker with two log directories, and one partition in each directory.
     private static func make(eligible: Int16 = 1) throws -> (controller: Controller, topic: Uuid) {
         var controller = Controller(
             image: ClusterImage(clusterId: "c"), node: try NodeConfiguration([]), seed: 1)
@@ -22,7 +21,7 @@ import WireProtocol
             $0.name = "eligible.leader.replicas.version"
             $0.featureLevel = eligible
         }
-        commit([VersionedRecord(.featureLevel(level), 0)], to: &controller)
+        commit([VersionedRecord(.featureLevel(level), version: 0)], to: &controller)
         register([first, second], in: &controller)
         let decision = controller.createTopics(
             CreateTopicsRequest {
@@ -42,7 +41,7 @@ import WireProtocol
     }
 
     private static func assign(
-        _ partition: Int32, of topic: Uuid, to folder: Uuid, _ controller: Controller
+        _ partition: Int32, of topic: Uuid, to directory: Uuid, _ controller: Controller
     ) -> Decision<AssignReplicasToDirsResponse> {
         let assigned = AssignReplicasToDirsRequest.TopicData {
             $0.topicId = topic
@@ -52,7 +51,12 @@ import WireProtocol
             AssignReplicasToDirsRequest {
                 $0.brokerId = broker.rawValue
                 $0.brokerEpoch = controller.image.brokers[broker]?.epoch ?? -1
-                $0.directories = [AssignReplicasToDirsRequest.DirectoryData { ($0.id, $0.topics) = (folder, [assigned]) }]
+                $0.directories = [
+                    AssignReplicasToDirsRequest.DirectoryData {
+                        $0.id = directory
+                        $0.topics = [assigned]
+                    }
+                ]
             })
     }
 
@@ -75,10 +79,10 @@ import WireProtocol
     }
 
     @Test(arguments: [Int16(0), 1])
-    func `a replica that is lost leads no more until it is in a folder again`(eligible: Int16) throws {
+    func `a lost replica cannot lead until it is assigned a directory`(eligible: Int16) throws {
         var (controller, topic) = try Self.make(eligible: eligible)
-        func assign(_ folder: Uuid) -> ErrorCode? {
-            let decision = Self.assign(0, of: topic, to: folder, controller)
+        func assign(_ directory: Uuid) -> ErrorCode? {
+            let decision = Self.assign(0, of: topic, to: directory, controller)
             Self.commit(decision.records, to: &controller)
             return decision.reply.directories.first?.topics.first?.partitions.first?.errorCode
         }
@@ -90,7 +94,7 @@ import WireProtocol
     }
 
     @Test(arguments: [Int16(0), 1])
-    func `a folder that fails takes its partitions' leaders along and leaves the others`(eligible: Int16) throws {
+    func `a directory failure affects only the leaders in that directory`(eligible: Int16) throws {
         var (controller, topic) = try Self.make(eligible: eligible)
         let records = controller.directoriesOffline([Self.second], of: Self.broker)
         #expect(records.count == 2)
@@ -110,7 +114,7 @@ import WireProtocol
         #expect(controller.directoriesOffline([Self.second], of: Self.broker).isEmpty)
     }
 
-    @Test func `a partition leads again when its folder is back, and not before`() throws {
+    @Test func `a partition regains its leader only when its directory is back`() throws {
         var (controller, topic) = try Self.make()
         Self.commit(controller.directoriesOffline([Self.second], of: Self.broker), to: &controller)
         Self.register([Self.first], in: &controller)

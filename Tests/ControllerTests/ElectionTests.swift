@@ -1,4 +1,4 @@
-// Who leads and who is in sync as brokers come and go.
+// Tests leader election and ISR changes as brokers join and leave.
 
 import Basics
 import ClusterImage
@@ -25,7 +25,7 @@ import WireProtocol
         #expect(partition.inSync == ids(1, 2) && partition.partitionEpoch == 1)
     }
 
-    @Test func `who leaves while too few are in sync stays eligible, and leads when nobody is in sync`() throws {
+    @Test func `a replica leaving below min ISR stays eligible and leads when the ISR is empty`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         cluster.fence(1)
@@ -43,7 +43,7 @@ import WireProtocol
         #expect(!back.isRecovering && back.lastKnownEligible.isEmpty)
     }
 
-    @Test func `with another minimum nobody is eligible who was judged by the old one`() throws {
+    @Test func `changing min ISR clears the eligible leader replicas`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         cluster.fence(2)
@@ -59,13 +59,13 @@ import WireProtocol
         let before = try cluster.partition().partitionEpoch
         cluster.commit(alter(2, "t", "1").records)
         #expect(try cluster.partition().eligibleLeaders.isEmpty)
-        // A change like any other; where nobody was eligible, there is none.
+        // This is an ordinary partition change. Partitions without eligible replicas are unchanged.
         #expect(try cluster.partition().partitionEpoch == before + 1)
         cluster.commit(alter(2, "t", "2").records)
         #expect(try cluster.partition().partitionEpoch == before + 1)
     }
 
-    @Test func `who is elected under a minimum of one leaves nobody eligible`() throws {
+    @Test func `an election with min ISR 1 clears the eligible leader replicas`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         for broker: Int32 in 1...3 { cluster.fence(broker) }
@@ -81,9 +81,9 @@ import WireProtocol
         #expect(partition.leader == NodeId(2) && partition.inSync == ids(2) && partition.eligibleLeaders.isEmpty)
     }
 
-    @Test func `a broker that does not know a level in force is not registered, nor one with another's folder`() throws {
+    @Test func `registration rejects unsupported feature levels and another broker's directory`() throws {
         let cluster = try ReplicatedCluster()
-        func objection(_ level: ClosedRange<Int16>, _ directories: [UInt64]) -> ErrorCode? {
+        func registrationError(_ level: ClosedRange<Int16>, _ directories: [UInt64]) -> ErrorCode? {
             let feature = RegisterBrokerRecord.BrokerFeature {
                 $0.name = "metadata.version"
                 $0.minSupportedVersion = level.lowerBound
@@ -94,10 +94,10 @@ import WireProtocol
                     id: NodeId(7), incarnation: Uuid(high: 9, low: 7), endpoints: [], rack: nil,
                     directories: directories.map { Uuid(high: 1, low: $0) }, features: [feature]))
         }
-        #expect(objection(7...33, [107]) == nil)
-        #expect(objection(7...25, [107]) == .unsupportedVersion)
-        #expect(objection(7...33, [107, 107]) == .invalidRegistration)
-        #expect(objection(7...33, [101]) == .invalidRegistration)
+        #expect(registrationError(7...33, [107]) == nil)
+        #expect(registrationError(7...25, [107]) == .unsupportedVersion)
+        #expect(registrationError(7...33, [107, 107]) == .invalidRegistration)
+        #expect(registrationError(7...33, [101]) == .invalidRegistration)
     }
 
     @Test func `without eligible leaders the last in-sync replica stays in sync, and nobody else leads`() throws {
@@ -112,7 +112,7 @@ import WireProtocol
         #expect(try cluster.partition().leader == NodeId(1))
     }
 
-    @Test func `a broker that did not stop in order is not eligible any more`() throws {
+    @Test func `an unclean shutdown makes a broker ineligible`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         for id in [Int32(1), 2, 3] { cluster.fence(id) }
@@ -123,7 +123,7 @@ import WireProtocol
         #expect(try cluster.partition().leader == NodeId(3))
     }
 
-    @Test func `a broker that is back before its session ended, and lost records, leaves the in-sync set first`() throws {
+    @Test func `a broker that restarts with data loss within its session first leaves the ISR`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]], ["min.insync.replicas": "2"])
         cluster.start(1, hadCleanShutdown: false)
@@ -131,7 +131,7 @@ import WireProtocol
         #expect(partition.leader == NodeId(2) && partition.inSync == ids(2, 3) && partition.eligibleLeaders.isEmpty)
     }
 
-    @Test func `a partition without another replica is led by the one that it has, however that stopped`() throws {
+    @Test func `a sole replica leads even after an unclean shutdown`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1]])
         cluster.start(1, hadCleanShutdown: false)
@@ -152,7 +152,7 @@ import WireProtocol
     }
 
     @Test(arguments: ["false", "true"])
-    func `a replica that is out of sync leads only where the topic lets it, and has to recover`(isAllowed: String) throws {
+    func `an out-of-sync replica leads only with unclean election, and must recover`(isAllowed: String) throws {
         var cluster = try ReplicatedCluster(eligible: 0)
         try cluster.create([[1, 2]], ["unclean.leader.election.enable": isAllowed])
         cluster.fence(2)
@@ -181,7 +181,7 @@ import WireProtocol
         #expect(try cluster.partition().eligibleLeaders.isEmpty)
     }
 
-    // MARK: On request
+    // MARK: Requested elections
 
     @Test func `the preferred leader is elected if it is in sync, and only then`() throws {
         var cluster = try ReplicatedCluster()
@@ -196,7 +196,7 @@ import WireProtocol
         #expect(try cluster.partition().leader == NodeId(1))
     }
 
-    @Test func `preferred leaders are put back by themselves`() throws {
+    @Test func `preferred leaders are restored automatically`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3], [2, 3, 1]])
         cluster.fence(1)
@@ -210,7 +210,7 @@ import WireProtocol
         #expect(cluster.controller.balanceLeaders().isEmpty)
     }
 
-    @Test func `an unclean election on request leads a partition that has no leader, and no other`() throws {
+    @Test func `a requested unclean election applies only to leaderless partitions`() throws {
         var cluster = try ReplicatedCluster(eligible: 0)
         try cluster.create([[1, 2]])
         #expect(cluster.elect(1) == .electionNotNeeded)
@@ -223,7 +223,7 @@ import WireProtocol
         #expect(partition.leader == NodeId(2) && partition.isRecovering && partition.inSync == ids(2))
     }
 
-    @Test func `an election names what there is not`() throws {
+    @Test func `an election reports unknown topics and partitions`() throws {
         let cluster = try ReplicatedCluster()
         let decision = cluster.controller.electLeaders(
             ElectLeadersRequest {
@@ -235,6 +235,8 @@ import WireProtocol
                 ]
             })
         #expect(decision.reply.replicaElectionResults[0].partitionResult[0].errorCode == .unknownTopicOrPartition)
-        #expect(cluster.controller.electLeaders(ElectLeadersRequest { $0.electionType = 7 }).reply.errorCode == .invalidRequest)
+        #expect(
+            cluster.controller.electLeaders(ElectLeadersRequest { $0.electionType = 7 }).reply.errorCode
+                == .invalidRequest)
     }
 }

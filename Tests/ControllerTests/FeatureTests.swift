@@ -22,7 +22,9 @@ import WireProtocol
         return controller
     }
 
-    private func update(_ name: String, _ level: Int16, _ kind: Int8 = 1, validates: Bool = false) -> UpdateFeaturesRequest {
+    private func update(_ name: String, _ level: Int16, _ kind: Int8 = 1, validates: Bool = false)
+        -> UpdateFeaturesRequest
+    {
         UpdateFeaturesRequest {
             $0.validateOnly = validates
             $0.featureUpdates = [
@@ -35,7 +37,7 @@ import WireProtocol
         }
     }
 
-    @Test func `a level goes down where that is allowed, and up again`() throws {
+    @Test func `a feature can be downgraded where allowed and upgraded again`() throws {
         var controller = try controller()
         for (level, kind) in [(Int16(0), Int8(2)), (1, 1)] {
             let decision = controller.updateFeatures(update("group.version", level, kind))
@@ -48,7 +50,7 @@ import WireProtocol
         #expect(controller.updateFeatures(update("group.version", 0, 2, validates: true)).records.isEmpty)
     }
 
-    @Test func `the quorum's own level goes up only, and is no record of metadata`() throws {
+    @Test func `kraft.version can only be upgraded and is not a metadata record`() throws {
         let controller = try controller()
         let raised = controller.updateFeatures(update("kraft.version", 1), kraftVersion: 0)
         #expect(raised.reply.errorCode == .none && raised.records.isEmpty)
@@ -57,7 +59,7 @@ import WireProtocol
         #expect(controller.updateFeatures(update("kraft.version", 1), kraftVersion: 1).reply.errorCode == .none)
     }
 
-    @Test func `refusals are worded as Kafka's`() throws {
+    @Test func `error messages match Kafka's`() throws {
         let controller = try controller()
         let id = controller.node.nodeId
         let cases: [(UpdateFeaturesRequest, String)] = [
@@ -96,31 +98,42 @@ import WireProtocol
         replay(controller.updateFeatures(update(name, 0, 2)).records)
         for broker in ["1", "2"] {
             let change = ConfigRecord {
-                ($0.resourceType, $0.resourceName, $0.name, $0.value) = (4, broker, "min.insync.replicas", "3")
+                $0.resourceType = 4
+                $0.resourceName = broker
+                $0.name = "min.insync.replicas"
+                $0.value = "3"
             }
-            replay([VersionedRecord(.config(change), 0)])
+            replay([VersionedRecord(.config(change), version: 0)])
         }
         replay(controller.updateFeatures(update(name, 1)).records)
-        let minimums = ["", "1", "2"].map { controller.image.configuration(.broker, $0)["min.insync.replicas"] }
+        let minimums = ["", "1", "2"].map { controller.image.configuration(.broker, name: $0)["min.insync.replicas"] }
         #expect(minimums == ["1", nil, nil])
     }
 
-    @Test func `metadata.version goes back where no record has changed, and eligible leaders need their level`() throws {
+    @Test func `metadata.version downgrades must be lossless, and ELR requires its level`() throws {
         var controller = try controller()
         func level(_ level: Int16) {
-            let record = FeatureLevelRecord { ($0.name, $0.featureLevel) = ("metadata.version", level) }
+            let record = FeatureLevelRecord {
+                $0.name = "metadata.version"
+                $0.featureLevel = level
+            }
             controller.replay(.featureLevel(record), at: controller.image.endOffset)
         }
-        for (from, to, isAllowed) in [(29, 25, true), (29, 23, true), (29, 22, false), (30, 29, false), (33, 32, false)] {
+        for (from, to, isAllowed) in [
+            (29, 25, true), (29, 23, true), (29, 22, false), (30, 29, false), (33, 32, false),
+        ] {
             level(Int16(from))
             let decision = controller.updateFeatures(update("metadata.version", Int16(to), 2))
-            #expect(decision.reply.errorCode.isError != isAllowed && decision.records.isEmpty != isAllowed, "\(from) to \(to)")
+            #expect(
+                decision.reply.errorCode.isError != isAllowed && decision.records.isEmpty != isAllowed,
+                "\(from) to \(to)")
         }
         level(22)
         let reply = controller.updateFeatures(update("eligible.leader.replicas.version", 1)).reply
         #expect(
             reply.errorMessage?.hasSuffix(
-                "eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23") ?? false)
+                "eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23"
+            ) ?? false)
         var both = update("metadata.version", 23)
         both.featureUpdates += update("eligible.leader.replicas.version", 1).featureUpdates
         #expect(!controller.updateFeatures(both).reply.errorCode.isError)
@@ -129,11 +142,12 @@ import WireProtocol
     @Test func `a voter that has not registered holds back every change`() throws {
         let reply = try controller().updateFeatures(update("group.version", 0, 2), voters: [NodeId(1), NodeId(3)]).reply
         #expect(
-            reply.errorMessage?.hasSuffix("Controller 3 has not registered, so it is unknown whether it supports this feature.")
+            reply.errorMessage?.hasSuffix(
+                "Controller 3 has not registered, so it is unknown whether it supports this feature.")
                 ?? false)
     }
 
-    @Test func `a level that a registered node does not support is refused, and nothing of the request is done`() throws {
+    @Test func `a level unsupported by a registered node fails the whole request`() throws {
         var controller = try controller()
         let old = RegisterControllerRecord { $0.controllerId = 7 }
         for decided in [controller.updateFeatures(update("group.version", 0, 2))] {
@@ -154,14 +168,24 @@ import WireProtocol
     }
 
     @Test(arguments: [(Int16(31), ErrorCode.unsupportedVersion), (32, .none)])
-    func `rules for networks need their level of metadata.version`(level: Int16, code: ErrorCode) throws {
+    func `CIDR ACLs require their metadata.version`(level: Int16, code: ErrorCode) throws {
         var controller = try controller()
-        let record = FeatureLevelRecord { ($0.name, $0.featureLevel) = ("metadata.version", level) }
+        let record = FeatureLevelRecord {
+            $0.name = "metadata.version"
+            $0.featureLevel = level
+        }
         controller.replay(.featureLevel(record), at: controller.image.endOffset)
         let rule = CreateAclsRequest.AclCreation {
-            ($0.resourceType, $0.resourceName, $0.resourcePatternType) = (2, "t", 3)
-            ($0.principal, $0.host, $0.operation, $0.permissionType) = ("User:anna", "10.0.0.0/8", 3, 3)
+            $0.resourceType = 2
+            $0.resourceName = "t"
+            $0.resourcePatternType = 3
+            $0.principal = "User:anna"
+            $0.host = "10.0.0.0/8"
+            $0.operation = 3
+            $0.permissionType = 3
         }
-        #expect(controller.createAccessRules(CreateAclsRequest { $0.creations = [rule] }).reply.results.map(\.errorCode) == [code])
+        #expect(
+            controller.createAccessRules(CreateAclsRequest { $0.creations = [rule] }).reply.results.map(\.errorCode)
+                == [code])
     }
 }

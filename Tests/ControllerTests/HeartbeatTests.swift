@@ -1,4 +1,5 @@
-// What the controller answers to a broker that stops (KIP-631): it hands over first, and goes when all others have seen that.
+// Tests controlled shutdown (KIP-631): a broker hands over leadership and exits once all other brokers have seen the
+// change.
 
 import Basics
 import ClusterImage
@@ -7,7 +8,7 @@ import Testing
 import WireProtocol
 
 @Suite struct HeartbeatTests {
-    private static func farewell(_ cluster: ReplicatedCluster, _ id: Int32) -> BrokerHeartbeatRequest {
+    private static func shutdownHeartbeat(_ cluster: ReplicatedCluster, _ id: Int32) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest {
             $0.brokerId = id
             $0.brokerEpoch = cluster.controller.image.brokers[NodeId(id)]?.epoch ?? -1
@@ -16,34 +17,36 @@ import WireProtocol
         }
     }
 
-    @Test func `a broker that stops hands over, waits for the others to see it, and is fenced when it goes`() throws {
+    @Test func `controlled shutdown moves leaders, waits for other brokers, then fences`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2, 3]])
-        let first = cluster.controller.processHeartbeat(Self.farewell(cluster, 1), mayShutDown: true)
+        let first = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: true)
         #expect(!first.reply.shouldShutDown && !first.records.isEmpty)
         cluster.commit(first.records)
         #expect(try cluster.partition().leader == NodeId(2))
         #expect(cluster.controller.activeBrokers(except: NodeId(1)) == ids(2, 3))
-        let early = cluster.controller.processHeartbeat(Self.farewell(cluster, 1), mayShutDown: false)
+        let early = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
         #expect(!early.reply.shouldShutDown && !early.reply.isFenced && early.records.isEmpty)
-        let last = cluster.controller.processHeartbeat(Self.farewell(cluster, 1), mayShutDown: true)
+        let last = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: true)
         #expect(last.reply.shouldShutDown && last.reply.isFenced)
         cluster.commit(last.records)
         #expect(cluster.controller.image.brokers[NodeId(1)]?.isFenced == true)
-        #expect(cluster.controller.processHeartbeat(Self.farewell(cluster, 1), mayShutDown: false).reply.shouldShutDown)
+        #expect(
+            cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false).reply
+                .shouldShutDown)
     }
 
-    @Test func `nobody waits for a broker that stops itself, or is fenced`() throws {
+    @Test func `controlled shutdown does not wait for stopping or fenced brokers`() throws {
         var cluster = try ReplicatedCluster()
         cluster.shutDown(2)
         cluster.fence(3)
         #expect(cluster.controller.activeBrokers(except: NodeId(1)).isEmpty)
     }
 
-    @Test func `a broker without anything to hand over goes at once`() throws {
+    @Test func `a broker with nothing to hand over shuts down immediately`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[2, 3]])
-        let only = cluster.controller.processHeartbeat(Self.farewell(cluster, 1), mayShutDown: false)
+        let only = cluster.controller.processHeartbeat(Self.shutdownHeartbeat(cluster, 1), mayShutDown: false)
         #expect(only.reply.shouldShutDown && !only.records.isEmpty)
     }
 }

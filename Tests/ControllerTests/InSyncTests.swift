@@ -1,4 +1,4 @@
-// AlterPartition: which in-sync sets a leader may ask for, and on what knowledge.
+// Tests how AlterPartition validates the requested ISR and the leader's epochs.
 
 import Basics
 import ClusterImage
@@ -13,7 +13,7 @@ import WireProtocol
         return cluster
     }
 
-    @Test func `a shrink is written down, and answered with the next partition epoch`() throws {
+    @Test func `an ISR shrink is recorded and returns the next partition epoch`() throws {
         var cluster = try Self.make()
         let answer = try cluster.alter([1, 2])
         #expect(answer.errorCode == .none && answer.isr == [1, 2] && answer.partitionEpoch == 1)
@@ -21,25 +21,25 @@ import WireProtocol
         #expect(try cluster.partition().inSync == ids(1, 2))
     }
 
-    @Test func `what is so already changes nothing`() throws {
+    @Test func `an unchanged ISR is a no-op`() throws {
         var cluster = try Self.make()
         #expect(try cluster.alter([1, 2, 3]).partitionEpoch == 0)
     }
 
-    @Test func `older knowledge is refused`() throws {
+    @Test func `stale epochs are rejected`() throws {
         var cluster = try Self.make()
         _ = try cluster.alter([1, 2])
         #expect(try cluster.alter([1, 2, 3], partitionEpoch: 0).errorCode == .invalidUpdateVersion)
         #expect(try cluster.alter([1, 2, 3], leaderEpoch: -1).errorCode == .fencedLeaderEpoch)
     }
 
-    @Test func `who knows more has heard of another controller`() throws {
+    @Test func `a newer epoch implies a newer controller`() throws {
         var cluster = try Self.make()
         #expect(try cluster.alter([1, 2], leaderEpoch: 1).errorCode == .notController)
         #expect(try cluster.alter([1, 2], partitionEpoch: 1).errorCode == .notController)
     }
 
-    @Test func `only the leader may ask, and it stays in`() throws {
+    @Test func `only the leader may alter the ISR, and it must stay in the ISR`() throws {
         var cluster = try Self.make()
         #expect(try cluster.alter([2, 3], by: 2).errorCode == .invalidRequest)
         #expect(try cluster.alter([2, 3]).errorCode == .invalidRequest)
@@ -47,7 +47,7 @@ import WireProtocol
         #expect(try cluster.alter([1, 1]).errorCode == .invalidRequest)
     }
 
-    @Test func `fenced, stopping and reborn brokers are not let in`() throws {
+    @Test func `fenced, stopping and restarted brokers cannot join the ISR`() throws {
         var cluster = try Self.make()
         cluster.fence(2)
         #expect(try cluster.alter([1, 2, 3]).errorCode == .ineligibleReplica)
@@ -59,7 +59,7 @@ import WireProtocol
         #expect(try cluster.alter([1, 2, 3]).errorCode == .ineligibleReplica)
     }
 
-    @Test func `a request under an older registration is refused as a whole`() throws {
+    @Test func `a stale broker epoch fails the whole request`() throws {
         let cluster = try Self.make()
         let decision = cluster.controller.alterPartition(
             AlterPartitionRequest {
@@ -69,7 +69,7 @@ import WireProtocol
         #expect(decision.reply.errorCode == .staleBrokerEpoch)
     }
 
-    @Test func `a leader that recovers is alone until it says that it has`() throws {
+    @Test func `a recovering leader is the only ISR member until it reports recovery`() throws {
         var cluster = try ReplicatedCluster(eligible: 0)
         try cluster.create([[1, 2]], ["unclean.leader.election.enable": "true"])
         cluster.fence(2)
@@ -83,7 +83,7 @@ import WireProtocol
         #expect(try cluster.alter([2], recovers: true).errorCode == .invalidRequest)
     }
 
-    @Test func `who leaves below the minimum becomes eligible, and is not any more when enough are in sync`() throws {
+    @Test func `a replica leaving below min ISR is eligible until the ISR recovers`() throws {
         var cluster = try Self.make()
         _ = try cluster.alter([1])
         #expect(try cluster.partition().eligibleLeaders == ids(2, 3))
@@ -92,7 +92,7 @@ import WireProtocol
         #expect(partition.eligibleLeaders.isEmpty && partition.inSync == ids(1, 2))
     }
 
-    @Test func `a topic that is not there is named by its id`() throws {
+    @Test func `an unknown topic is reported by id`() throws {
         let cluster = try Self.make()
         let decision = cluster.controller.alterPartition(
             AlterPartitionRequest {
@@ -108,7 +108,7 @@ import WireProtocol
         #expect(decision.reply.topics[0].partitions[0].errorCode == .unknownTopicId)
     }
 
-    @Test func `no election counts on a replica whose log is lost, though it was in sync when it left`() throws {
+    @Test func `a formerly in-sync replica that lost its log is not elected`() throws {
         var cluster = try ReplicatedCluster()
         try cluster.create([[1, 2]], ["min.insync.replicas": "2"])
         _ = try cluster.alter([1])

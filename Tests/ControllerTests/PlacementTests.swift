@@ -1,4 +1,4 @@
-// Where new replicas go.
+// Tests replica placement.
 
 import Basics
 import ClusterImage
@@ -8,7 +8,8 @@ import WireProtocol
 
 @Suite struct PlacementTests {
     private static func place(
-        _ cluster: inout ReplicatedCluster, _ name: String = "p", partitions: Int32, factor: Int16, limits: [NodeId: Int] = [:]
+        _ cluster: inout ReplicatedCluster, _ name: String = "p", partitions: Int32, factor: Int16,
+        limits: [NodeId: Int] = [:]
     ) -> (code: ErrorCode, message: String?, replicas: [[Int32]]) {
         let decision = cluster.controller.createTopics(
             CreateTopicsRequest {
@@ -23,10 +24,13 @@ import WireProtocol
         cluster.commit(decision.records)
         let topic = cluster.controller.image.topic(named: name)
         let result = decision.reply.topics[0]
-        return (result.errorCode, result.errorMessage, topic?.sortedPartitions.map { $0.image.replicas.map(\.rawValue) } ?? [])
+        return (
+            result.errorCode, result.errorMessage,
+            topic?.sortedPartitions.map { $0.image.replicas.map(\.rawValue) } ?? []
+        )
     }
 
-    @Test func `no broker has two replicas of a partition, and all lead as often, give or take one`() throws {
+    @Test func `replicas are on distinct brokers and leader counts differ by at most one`() throws {
         var cluster = try ReplicatedCluster(brokers: 5)
         let placed = Self.place(&cluster, partitions: 23, factor: 3)
         #expect(placed.replicas.count == 23 && placed.replicas.allSatisfy { Set($0).count == 3 })
@@ -42,7 +46,7 @@ import WireProtocol
         }
     }
 
-    @Test(arguments: [1, 2]) func `with fewer replicas than racks, all brokers get and lead as many`(factor: Int16) throws {
+    @Test(arguments: [1, 2]) func `placement is balanced with fewer replicas than racks`(factor: Int16) throws {
         var cluster = try ReplicatedCluster(brokers: 3, racks: ["a", "b", "c"])
         let placed = Self.place(&cluster, partitions: 60, factor: factor).replicas
         for broker in Int32(1)...3 {
@@ -52,7 +56,7 @@ import WireProtocol
     }
 
     @Test(arguments: [[3, 3, 3], [2, 2, 2], [2, 2], [4, 4], [5]], [1, 2, 3])
-    func `in racks of the same size all brokers get and lead as many, give or take one`(racks: [Int], factor: Int16) throws {
+    func `placement is balanced across equal-sized racks`(racks: [Int], factor: Int16) throws {
         let names = zip(["a", "b", "c"], racks).flatMap { Array(repeating: $0, count: $1) }
         var cluster = try ReplicatedCluster(brokers: names.count, racks: names)
         let placed = Self.place(&cluster, partitions: Int32(10 * names.count), factor: factor).replicas
@@ -81,7 +85,7 @@ import WireProtocol
         #expect(Self.place(&cluster, partitions: 1, factor: 1).code == .invalidReplicationFactor)
     }
 
-    @Test func `a broker gets no more replicas than it has files for while others have room`() throws {
+    @Test func `placement respects a broker's file limit while others have capacity`() throws {
         var cluster = try ReplicatedCluster(brokers: 3)
         let limits = [NodeId(2): 4, NodeId(3): 100]
         let first = Self.place(&cluster, partitions: 30, factor: 1, limits: limits)
@@ -90,17 +94,18 @@ import WireProtocol
         #expect(second.code == .none && second.replicas.allSatisfy { Set($0) == [1, 3] })
     }
 
-    @Test func `where too few brokers have files, a topic is rejected by the name of the broker that lacks them`() throws {
+    @Test func `a topic exceeding file limits is rejected with an error naming the broker`() throws {
         var cluster = try ReplicatedCluster(brokers: 3)
         let placed = Self.place(&cluster, partitions: 30, factor: 3, limits: [NodeId(2): 4])
         #expect(placed.code == .policyViolation && placed.replicas.isEmpty)
         let message = try #require(placed.message)
         #expect(message.contains("Broker 2 would get 30 more partitions") && message.contains("only 4 more"))
         #expect(message.contains("Raise the limit of broker 2"))
-        // What a broker has already counts, and so do the other topics of the request.
+        // The limit includes existing replicas and the other topics in the request.
         #expect(Self.place(&cluster, "q", partitions: 4, factor: 3, limits: [NodeId(2): 4]).code == .none)
         #expect(Self.place(&cluster, "r", partitions: 1, factor: 3, limits: [NodeId(2): 4]).code == .policyViolation)
-        #expect(Self.place(&cluster, "r", partitions: 1, factor: 3).code == .none, "a broker that says no limit has none")
+        #expect(
+            Self.place(&cluster, "r", partitions: 1, factor: 3).code == .none, "a broker that says no limit has none")
     }
 
     @Test func `new partitions and reassignments are rejected by the same limit`() throws {
@@ -123,7 +128,7 @@ import WireProtocol
         #expect(cluster.reassign([2], limits: [NodeId(1): 0, NodeId(2): 1]) == .none)
     }
 
-    @Test func `partitions that are added go on where the last ones ended`() throws {
+    @Test func `added partitions continue the placement sequence`() throws {
         var cluster = try ReplicatedCluster(brokers: 4)
         let first = Self.place(&cluster, partitions: 1, factor: 1).replicas[0][0]
         let decision = cluster.controller.createPartitions(
@@ -137,7 +142,8 @@ import WireProtocol
                 ]
             })
         cluster.commit(decision.records)
-        let leaders = cluster.controller.image.topic(named: "p")?.sortedPartitions.map { $0.image.replicas[0].rawValue } ?? []
+        let leaders =
+            cluster.controller.image.topic(named: "p")?.sortedPartitions.map { $0.image.replicas[0].rawValue } ?? []
         #expect(Set(leaders).count == 4 && leaders[0] == first)
     }
 }

@@ -1,4 +1,4 @@
-// Changes of client quotas: what is refused, what becomes a record, and what DescribeClientQuotas then finds.
+// Tests client quota changes: validation, records and DescribeClientQuotas results.
 
 import Basics
 import ClusterImage
@@ -46,7 +46,9 @@ import WireProtocol
     }
 
     /// The numbers of partitions that a request asks the quota for, which allows those up to `max`.
-    private static func asked(_ max: Int, _ body: (PartitionQuota) -> [ErrorCode]) -> (counts: [Int], errors: [ErrorCode]) {
+    private static func asked(_ max: Int, _ body: (PartitionQuota) -> [ErrorCode]) -> (
+        counts: [Int], errors: [ErrorCode]
+    ) {
         var counts: [Int] = []
         let errors = body { count in
             counts.append(count)
@@ -55,7 +57,7 @@ import WireProtocol
         return (counts, errors)
     }
 
-    @Test mutating func `created and deleted partitions count, and not those that fail for another reason`() {
+    @Test mutating func `only valid partition creations and deletions count toward the quota`() {
         func topic(_ name: String, _ count: Int32) -> CreateTopicsRequest.CreatableTopic {
             CreateTopicsRequest.CreatableTopic {
                 $0.name = name
@@ -98,12 +100,18 @@ import WireProtocol
         #expect(alter(request([([("user", "a")], limits)], validateOnly: true)) == ([.none], 0))
         #expect(alter(request([([("user", "a")], limits), ([("user", nil)], limits)])) == ([.none, .none], 4))
         #expect(alter(request([([("user", "a")], limits)])) == ([.none], 0))
-        #expect(alter(request([([("user", "a")], [("producer_byte_rate", nil), ("consumer_byte_rate", nil)])])) == ([.none], 1))
+        #expect(
+            alter(request([([("user", "a")], [("producer_byte_rate", nil), ("consumer_byte_rate", nil)])])) == (
+                [.none], 1
+            ))
         #expect(cluster.controller.image.quotas[QuotaEntity(user: "a")] == ["request_percentage": 12.5])
-        #expect(cluster.controller.image.quotas[QuotaEntity(user: nil)] == ["producer_byte_rate": 100, "request_percentage": 12.5])
+        #expect(
+            cluster.controller.image.quotas[QuotaEntity(user: nil)] == [
+                "producer_byte_rate": 100, "request_percentage": 12.5,
+            ])
     }
 
-    @Test mutating func `what makes no sense is refused for its entity alone`() {
+    @Test mutating func `an invalid quota fails only its own entity`() {
         let good: [(String, Double?)] = [("consumer_byte_rate", 1)]
         let wrong: [(Names, [(String, Double?)])] = [
             ([], good), ([("user", "")], good), ([("group", "a")], good), ([("ip", "10.0.0.1"), ("user", "a")], good),
@@ -114,7 +122,8 @@ import WireProtocol
             ([("ip", nil)], [("connection_creation_rate", 3e9)]),
         ]
         for entry in wrong {
-            let result = alter(request([entry, ([("client-id", "good")], [("consumer_byte_rate", 7)])], validateOnly: true))
+            let result = alter(
+                request([entry, ([("client-id", "good")], [("consumer_byte_rate", 7)])], validateOnly: true))
             #expect(result.errors == [.invalidRequest, .none], "\(entry)")
         }
         #expect(alter(request([([("user", "a")], good), ([("user", "a")], good)])) == ([.invalidRequest], 0))

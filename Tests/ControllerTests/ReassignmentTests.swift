@@ -1,4 +1,4 @@
-// Moving partitions: replicas are added, caught up, and only then others removed.
+// Tests partition reassignment: old replicas are removed only after the new ones have caught up.
 
 import Basics
 import ClusterImage
@@ -13,14 +13,14 @@ import WireProtocol
         return cluster
     }
 
-    @Test func `a move adds first, and removes when the new replicas are in sync`() throws {
+    @Test func `a reassignment removes old replicas once the new ones are in sync`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign([2, 3]) == .none)
         let moving = try cluster.partition()
         #expect(moving.replicas == ids(2, 3, 1) && moving.adding == ids(3) && moving.removing == ids(1))
         #expect(moving.leader == NodeId(1) && moving.leaderEpoch == LeaderEpoch(0))
         #expect(moving.directories.count == 3)
-        // The leader is the one that goes: it hears of it, and not that it still leads.
+        // The leader is being removed, so the response must not imply that it still leads.
         #expect(try cluster.alter([1, 2, 3]).errorCode == .newLeaderElected)
         let moved = try cluster.partition()
         #expect(moved.replicas == ids(2, 3) && moved.adding.isEmpty && moved.removing.isEmpty)
@@ -28,7 +28,7 @@ import WireProtocol
     }
 
     @Test(arguments: [[1, 2, 3, 4], [2, 3, 4], [3, 4, 5]] as [[Int32]])
-    func `a move ends when its new replicas are in sync, though another one is away`(target: [Int32]) throws {
+    func `a reassignment completes even if another replica is offline`(target: [Int32]) throws {
         var cluster = try ReplicatedCluster(brokers: 5)
         try cluster.create([[1, 2, 3]])
         cluster.fence(3)
@@ -44,7 +44,7 @@ import WireProtocol
         #expect(Set(moved.inSync) == Set(target.filter { $0 != 3 }.map(NodeId.init)))
     }
 
-    @Test func `a move to fewer replicas waits for all that stay`() throws {
+    @Test func `reducing the replication factor waits for all remaining replicas`() throws {
         var cluster = try ReplicatedCluster(brokers: 4)
         try cluster.create([[1, 2, 3]])
         cluster.fence(3)
@@ -64,14 +64,14 @@ import WireProtocol
         #expect(moved.replicas == ids(1, 3) && moved.leader == NodeId(1) && moved.leaderEpoch == LeaderEpoch(1))
     }
 
-    @Test func `another order of the same replicas needs no move`() throws {
+    @Test func `reordering replicas completes immediately`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign([2, 1]) == .none)
         let partition = try cluster.partition()
         #expect(partition.replicas == ids(2, 1) && partition.adding.isEmpty && partition.leader == NodeId(1))
     }
 
-    @Test func `a move is called off, and the former replicas stay`() throws {
+    @Test func `canceling a reassignment restores the original replicas`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign(nil) == .noReassignmentInProgress)
         _ = cluster.reassign([3, 4])
@@ -81,7 +81,7 @@ import WireProtocol
         #expect(partition.adding.isEmpty && partition.removing.isEmpty)
     }
 
-    @Test func `a move is not called off when only new replicas are in sync`() throws {
+    @Test func `a reassignment cannot be canceled when only new replicas are in sync`() throws {
         var cluster = try Self.make()
         _ = cluster.reassign([3, 4])
         #expect(try cluster.alter([1, 3]).errorCode == .none)
@@ -90,24 +90,24 @@ import WireProtocol
         #expect(cluster.reassign(nil) == .invalidReplicaAssignment)
     }
 
-    @Test func `the factor changes only if the request lets it`() throws {
+    @Test func `the replication factor changes only if the request allows it`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign([1, 2, 3], mayChangeFactor: false) == .invalidReplicationFactor)
         #expect(cluster.reassign([2, 1], mayChangeFactor: false) == .none)
         #expect(cluster.reassign([1, 2, 3]) == .none)
         #expect(try cluster.partition().adding == ids(3))
-        // Of the move under way, the target counts.
+        // An ongoing reassignment is compared by its target replicas.
         #expect(cluster.reassign([1, 2, 4], mayChangeFactor: false) == .none)
     }
 
-    @Test func `only brokers that are registered, each once`() throws {
+    @Test func `target replicas must be distinct registered brokers`() throws {
         var cluster = try Self.make()
         #expect(cluster.reassign([]) == .invalidReplicaAssignment)
         #expect(cluster.reassign([1, 9]) == .invalidReplicaAssignment)
         #expect(cluster.reassign([1, 1]) == .invalidReplicaAssignment)
     }
 
-    @Test func `moves are listed while they last`() throws {
+    @Test func `ongoing reassignments are listed`() throws {
         var cluster = try Self.make()
         let all = ListPartitionReassignmentsRequest { $0.topics = nil }
         #expect(cluster.controller.listReassignments(all).topics.isEmpty)

@@ -8,7 +8,8 @@ import WireProtocol
 
 @Suite struct ReplicaRequirementsTests {
     private static let topics: [(name: String, settings: [String: String], needsMartlet: Bool)] = [
-        ("plain", [:], false), ("payments", ["martlet.dedup.window.ms": "60000"], true), ("__delayed-2030-01-01", [:], true),
+        ("plain", [:], false), ("payments", ["martlet.dedup.window.ms": "60000"], true),
+        ("__delayed-2030-01-01", [:], true),
         ("jobs", ["martlet.queue": "true"], true),
     ]
 
@@ -16,14 +17,17 @@ import WireProtocol
     private func mixedCluster(topic: String, settings: [String: String]) throws -> ReplicatedCluster {
         var cluster = try ReplicatedCluster(brokers: 1)
         try cluster.create([[1]], settings, named: topic)
-        let kafka = BrokerDescription(id: NodeId(2), incarnation: .zero, endpoints: [], rack: nil, directories: [], features: [])
+        let kafka = BrokerDescription(
+            id: NodeId(2), incarnation: .zero, endpoints: [], rack: nil, directories: [], features: [])
         cluster.commit(cluster.controller.register(kafka, epoch: cluster.controller.image.endOffset))
         cluster.commit(cluster.controller.unfence(NodeId(2)))
         return cluster
     }
 
     @Test(arguments: topics)
-    func `only ordinary topics move to Apache Kafka`(name: String, settings: [String: String], needsMartlet: Bool) throws {
+    func `only ordinary topics move to Apache Kafka`(name: String, settings: [String: String], needsMartlet: Bool)
+        throws
+    {
         var cluster = try mixedCluster(topic: name, settings: settings)
         #expect(cluster.reassign([2]) == (needsMartlet ? ErrorCode.invalidReplicaAssignment : .none))
     }

@@ -7,7 +7,7 @@ import Testing
 import WireProtocol
 
 @Suite struct RequestSizeTests {
-    private static let countMax = 10_000
+    private static let maxCount = 10_000
 
     private var cluster: ReplicatedCluster
 
@@ -15,12 +15,13 @@ import WireProtocol
 
     /// Checks the error codes and records for one change too many, and for as many as are allowed.
     private func check(_ decide: (Int) -> (errors: [ErrorCode], records: Int)) {
-        let (rejected, accepted) = (decide(Self.countMax + 1), decide(Self.countMax))
+        let rejected = decide(Self.maxCount + 1)
+        let accepted = decide(Self.maxCount)
         #expect(Set(rejected.errors) == [.policyViolation] && rejected.records == 0)
-        #expect(Set(accepted.errors) == [.none] && accepted.records == Self.countMax)
+        #expect(Set(accepted.errors) == [.none] && accepted.records == Self.maxCount)
     }
 
-    @Test mutating func `access rules`() {
+    @Test mutating func `too many ACLs are rejected`() {
         var controller = cluster.controller
         check { count in
             let decision = controller.createAccessRules(
@@ -45,7 +46,9 @@ import WireProtocol
         var controller = cluster.controller
         /// Decides about topics with `settings` settings each.
         func create(_ count: Int, settings: Int) -> Decision<CreateTopicsResponse> {
-            let keys = ["cleanup.policy": "delete", "retention.ms": "1", "segment.bytes": "1048576"].sorted { $0.key < $1.key }
+            let keys = ["cleanup.policy": "delete", "retention.ms": "1", "segment.bytes": "1048576"].sorted {
+                $0.key < $1.key
+            }
             return controller.createTopics(
                 CreateTopicsRequest {
                     $0.topics = (0..<count).map { index in
@@ -54,17 +57,20 @@ import WireProtocol
                             $0.numPartitions = 1
                             $0.replicationFactor = 1
                             $0.configs = keys.prefix(settings).map { key, value in
-                                CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) }
+                                CreateTopicsRequest.CreatableTopicConfig {
+                                    $0.name = key
+                                    $0.value = value
+                                }
                             }
                         }
                     }
                 })
         }
-        let accepted = create(Self.countMax, settings: 1)
-        #expect(Set(accepted.reply.topics.map(\.errorCode)) == [.none] && accepted.records.count == 3 * Self.countMax)
-        let rejected = create(Self.countMax, settings: 2)
+        let accepted = create(Self.maxCount, settings: 1)
+        #expect(Set(accepted.reply.topics.map(\.errorCode)) == [.none] && accepted.records.count == 3 * Self.maxCount)
+        let rejected = create(Self.maxCount, settings: 2)
         #expect(Set(rejected.reply.topics.map(\.errorCode)) == [.policyViolation] && rejected.records.isEmpty)
-        #expect(rejected.reply.topics.count == Self.countMax)
+        #expect(rejected.reply.topics.count == Self.maxCount)
     }
 
     @Test func `users`() {

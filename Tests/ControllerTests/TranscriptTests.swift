@@ -27,7 +27,8 @@ import Testing
 
     @Test func `broker fenced and back`() throws {
         var controller = try ControllerTranscript(
-            "A leader is silent for its session timeout, and comes back. It leads again after a preferred election.", brokers: 3,
+            "A leader is silent for its session timeout, and comes back. It leads again after a preferred election.",
+            brokers: 3,
             replicas: [1, 2, 3])
         try controller.endSession(of: 1)
         try controller.register(1)

@@ -4,7 +4,7 @@ import Coordination
 import Records
 import Testing
 
-/// A coordinator that counts: each request adds its number, a reply tells the sum.
+/// A test coordinator that adds each request's number to a sum and responds with the sum.
 private struct Counter: CoordinatorCore {
     struct Addition: CoordinatorRecord {
         var number: UInt8
@@ -20,11 +20,11 @@ private struct Counter: CoordinatorCore {
     var forgotten: [RequestNumber] = []
     var nextDeadline: Instant?
 
-    mutating func replay(_ record: Addition, _ moment: Moment) { sum += Int(record.number) }
-    mutating func replay(_ record: Addition, ofTransaction producerId: Int64, _ moment: Moment) {
+    mutating func replay(_ record: Addition, moment: Moment) { sum += Int(record.number) }
+    mutating func replay(_ record: Addition, ofTransaction producerId: Int64, moment: Moment) {
         pending[producerId, default: 0] += Int(record.number)
     }
-    mutating func endTransaction(of producerId: Int64, isCommitted: Bool, _ moment: Moment) {
+    mutating func endTransaction(of producerId: Int64, isCommitted: Bool, moment: Moment) {
         let held = pending.removeValue(forKey: producerId) ?? 0
         if isCommitted { sum += held }
     }
@@ -34,7 +34,7 @@ private struct Counter: CoordinatorCore {
     mutating func tick(_ moment: Moment) -> CoordinatorResult<Addition> {
         nextDeadline = nil
         var step = CoordinatorResult<Addition>()
-        for token in parked { step.answer(ReplyToken(token), sum) }
+        for token in parked { step.respond(ReplyToken(token), reply: sum) }
         parked = []
         return step
     }
@@ -42,10 +42,10 @@ private struct Counter: CoordinatorCore {
     mutating func add(_ numbers: [UInt8], _ token: RequestNumber?, _ moment: Moment) -> CoordinatorResult<Addition> {
         var step = CoordinatorResult<Addition>()
         for number in numbers {
-            replay(Addition(number), moment)
+            replay(Addition(number), moment: moment)
             step.records.append(Addition(number))
         }
-        if let token { step.answer(ReplyToken(token), sum) }
+        if let token { step.respond(ReplyToken(token), reply: sum) }
         return step
     }
 
@@ -63,8 +63,8 @@ private struct Counter: CoordinatorCore {
         Moment(now: Instant(nanoseconds: nanoseconds), wallClock: Timestamp(milliseconds: 0))
     }
 
-    private static func active(batchBytesMax: Int = 1 << 20) -> Shard {
-        var shard = Shard(Counter(), batchBytesMax: batchBytesMax)
+    private static func active(maxBatchBytes: Int = 1 << 20) -> Shard {
+        var shard = Shard(Counter(), maxBatchBytes: maxBatchBytes)
         #expect(shard.loaded(moment()).isEmpty)
         return shard
     }
@@ -73,7 +73,8 @@ private struct Counter: CoordinatorCore {
         _ shard: inout Shard, _ token: UInt64, _ numbers: UInt8..., at time: Int64 = 0
     ) -> [Int] {
         let moment = Self.moment(time)
-        return shard.request(RequestNumber(token), moment) { $0.add(numbers, RequestNumber(token), moment) }.map {
+        return shard.request(RequestNumber(token), moment: moment) { $0.add(numbers, RequestNumber(token), moment) }.map
+        {
             $0.value(as: Int.self)
         }
     }
@@ -86,7 +87,7 @@ private struct Counter: CoordinatorCore {
         #expect(shard.committed(upTo: batches[0].number).map { $0.value(as: Int.self) } == [5])
     }
 
-    @Test func `a read that rests on what is not committed waits for it`() {
+    @Test func `a read of uncommitted state waits for the commit`() {
         var shard = Self.active()
         #expect(add(&shard, 1, 5).isEmpty)
         #expect(add(&shard, 2).isEmpty)
@@ -97,7 +98,7 @@ private struct Counter: CoordinatorCore {
         #expect(add(&shard, 4) == [5])
     }
 
-    @Test func `records of one turn share a batch, those of the next have their own`() {
+    @Test func `records are batched per event-loop iteration`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
         _ = add(&shard, 2, 2, 3)
@@ -110,18 +111,18 @@ private struct Counter: CoordinatorCore {
         #expect(shard.committed(upTo: second[0].number).map(\.request.number) == [3])
     }
 
-    @Test func `records of one decision share a batch, though it may be larger than others`() {
-        var shard = Self.active(batchBytesMax: 200)
+    @Test func `records of one operation share a batch, even an oversized one`() {
+        var shard = Self.active(maxBatchBytes: 200)
         _ = add(&shard, 1, 1)
         _ = add(&shard, 2, 2, 3, 4, 5)
         _ = add(&shard, 3, 6)
         #expect(shard.takeBatches().map(\.records.count) == [1, 4, 1])
     }
 
-    @Test func `an answer that rests on nothing uncommitted leaves at once`() {
+    @Test func `a response based on committed state is sent immediately`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
-        let answers = shard.request(RequestNumber(2), Self.moment()) { core in
+        let answers = shard.request(RequestNumber(2), moment: Self.moment()) { core in
             var step = core.add([], RequestNumber(2), Self.moment())
             step.isImmediate = true
             return step
@@ -129,16 +130,16 @@ private struct Counter: CoordinatorCore {
         #expect(answers.map(\.request) == [RequestNumber(2)])
     }
 
-    @Test func `parts that may stand alone are bounded in bytes, and a reply waits for the last one`() {
-        var shard = Self.active(batchBytesMax: 200)
+    @Test func `non-atomic writes are split by size, and the response waits for the last batch`() {
+        var shard = Self.active(maxBatchBytes: 200)
         let token = RequestNumber(1)
-        _ = shard.request(token, Self.moment()) { core in
+        _ = shard.request(token, moment: Self.moment()) { core in
             var whole = CoordinatorResult<Counter.Addition>()
             for number in UInt8(1)...5 {
                 whole.records += core.add([number], nil, Self.moment()).records
                 whole.endPart()
             }
-            whole.answer(ReplyToken(token), core.sum)
+            whole.respond(ReplyToken(token), reply: core.sum)
             return whole
         }
         let batches = shard.takeBatches()
@@ -147,10 +148,10 @@ private struct Counter: CoordinatorCore {
         #expect(shard.committed(upTo: batches[2].number).map { $0.value(as: Int.self) } == [15])
     }
 
-    @Test func `all who wait are told when the coordinator is dropped`() {
+    @Test func `pending requests fail when the coordinator is unloaded`() {
         var shard = Self.active()
         _ = add(&shard, 2, 1)
-        _ = shard.request(RequestNumber(3), Self.moment()) { $0.park(RequestNumber(3), until: .distantFuture) }
+        _ = shard.request(RequestNumber(3), moment: Self.moment()) { $0.park(RequestNumber(3), until: .distantFuture) }
         _ = add(&shard, 1, 1)
         let batch = shard.takeBatches()[0]
         #expect(shard.abandon() == [RequestNumber(1), RequestNumber(2), RequestNumber(3)])
@@ -158,20 +159,23 @@ private struct Counter: CoordinatorCore {
         #expect(!shard.isActive)
     }
 
-    @Test func `a request that is parked is answered when its time has come`() {
+    @Test func `a parked request gets its response at its deadline`() {
         var shard = Self.active()
         let due = Instant(nanoseconds: 10)
-        #expect(shard.request(RequestNumber(1), Self.moment()) { $0.park(RequestNumber(1), until: due) }.isEmpty)
+        #expect(
+            shard.request(RequestNumber(1), moment: Self.moment()) { $0.park(RequestNumber(1), until: due) }.isEmpty)
         #expect(shard.pendingWork().nextDeadline == due)
         #expect(shard.tick(Self.moment(9)).isEmpty)
         #expect(shard.tick(Self.moment(10)).map(\.request) == [RequestNumber(1)])
         #expect(shard.abandon() == [])
     }
 
-    @Test func `nobody is answered who is gone`() {
+    @Test func `a disconnected client gets no response`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
-        _ = shard.request(RequestNumber(2), Self.moment()) { $0.park(RequestNumber(2), until: Instant(nanoseconds: 1)) }
+        _ = shard.request(RequestNumber(2), moment: Self.moment()) {
+            $0.park(RequestNumber(2), until: Instant(nanoseconds: 1))
+        }
         shard.cancelReply(RequestNumber(1))
         shard.cancelReply(RequestNumber(2))
         #expect(shard.core.forgotten == [RequestNumber(1), RequestNumber(2)])
@@ -179,7 +183,7 @@ private struct Counter: CoordinatorCore {
         #expect(shard.committed(upTo: shard.takeBatches()[0].number).isEmpty)
     }
 
-    @Test func `a reply is given up when its records take too long, and not sent later`() {
+    @Test func `a response whose commit times out is not sent later`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1, at: 10)
         _ = add(&shard, 2, 1, at: 20)
@@ -189,13 +193,13 @@ private struct Counter: CoordinatorCore {
         #expect(shard.committed(upTo: batch.number).map(\.request) == [RequestNumber(2)])
     }
 
-    @Test func `records of a transaction count from its commit on, or never`() {
-        var shard = Shard(Counter(), batchBytesMax: 1 << 20)
-        shard.load(Counter.Addition(1), ofTransaction: nil, Self.moment())
-        shard.load(Counter.Addition(10), ofTransaction: 7, Self.moment())
-        shard.load(Counter.Addition(100), ofTransaction: 8, Self.moment())
-        shard.endTransaction(of: 7, isCommitted: true, Self.moment())
-        shard.endTransaction(of: 8, isCommitted: false, Self.moment())
+    @Test func `transactional records apply only on commit`() {
+        var shard = Shard(Counter(), maxBatchBytes: 1 << 20)
+        shard.load(Counter.Addition(1), ofTransaction: nil, moment: Self.moment())
+        shard.load(Counter.Addition(10), ofTransaction: 7, moment: Self.moment())
+        shard.load(Counter.Addition(100), ofTransaction: 8, moment: Self.moment())
+        shard.endTransaction(of: 7, isCommitted: true, moment: Self.moment())
+        shard.endTransaction(of: 8, isCommitted: false, moment: Self.moment())
         _ = shard.loaded(Self.moment())
         #expect(add(&shard, 1) == [11])
     }

@@ -3,7 +3,7 @@ import Coordination
 import Testing
 
 @Suite struct DeadlineQueueTests {
-    @Test func `keys come out in the order of their deadlines`() {
+    @Test func `keys expire in deadline order`() {
         var queue = DeadlineQueue<Int>()
         var random = SeededRandom(seed: 4)
         var expected: [Int: Int64] = [:]
@@ -11,15 +11,17 @@ import Testing
             let key = Int.random(in: 0..<50, using: &random)
             let time = Int64.random(in: 0..<1000, using: &random)
             if time < 100 {
-                queue.set(key, nil)
+                queue.set(key, instant: nil)
                 expected[key] = nil
             } else {
-                queue.set(key, Instant(nanoseconds: time))
+                queue.set(key, instant: Instant(nanoseconds: time))
                 expected[key] = time
             }
-            // It may be too early, after a deadline was put off, and is never too late.
+            // The reported deadline may be early after a postponement, but is never late.
             #expect((queue.earliest == nil) == expected.isEmpty)
-            if let earliest = queue.earliest, let least = expected.values.min() { #expect(earliest.nanoseconds <= least) }
+            if let earliest = queue.earliest, let least = expected.values.min() {
+                #expect(earliest.nanoseconds <= least)
+            }
         }
         var times: [Int64] = []
         while let key = queue.popDue(Instant(nanoseconds: 2000)) {
@@ -29,7 +31,7 @@ import Testing
         #expect(expected.isEmpty && queue.isEmpty)
     }
 
-    @Test func `as time goes on, each key comes out at its last deadline`() {
+    @Test func `each key expires at its most recently set deadline`() {
         var queue = DeadlineQueue<Int>()
         var random = SeededRandom(seed: 5)
         var expected: [Int: Int64] = [:]
@@ -37,7 +39,7 @@ import Testing
             for _ in 0..<Int.random(in: 0..<4, using: &random) {
                 let key = Int.random(in: 0..<40, using: &random)
                 let time = Bool.random(using: &random) ? nil : now + Int64.random(in: 1..<60, using: &random)
-                queue.set(key, time.map { Instant(nanoseconds: $0) })
+                queue.set(key, instant: time.map { Instant(nanoseconds: $0) })
                 expected[key] = time
             }
             let due = expected.filter { $0.value <= now }
@@ -48,10 +50,10 @@ import Testing
         }
     }
 
-    @Test func `nothing is due before the first deadline, which is known exactly once that was asked`() {
+    @Test func `nothing is due before the first deadline, which is exact after a poll`() {
         var queue = DeadlineQueue<Int>()
         var random = SeededRandom(seed: 6)
-        for key in 0..<40 { queue.set(key, Instant(nanoseconds: Int64(key))) }
+        for key in 0..<40 { queue.set(key, instant: Instant(nanoseconds: Int64(key))) }
         var expected: [Int: Int64] = [:]
         for key in 0..<40 {
             expected[key] = Int64.random(in: 50..<90, using: &random)
@@ -68,21 +70,21 @@ import Testing
         #expect(times == expected.values.sorted())
     }
 
-    @Test func `what was put off keeps its place among equals by the time of its last setting`() {
+    @Test func `equal deadlines are ordered by when they were last set`() {
         var queue = DeadlineQueue<String>()
-        queue.set("a", Instant(nanoseconds: 1))
-        queue.set("b", Instant(nanoseconds: 5))
-        queue.set("a", Instant(nanoseconds: 5))
+        queue.set("a", instant: Instant(nanoseconds: 1))
+        queue.set("b", instant: Instant(nanoseconds: 5))
+        queue.set("a", instant: Instant(nanoseconds: 5))
         #expect(queue.popDue(Instant(nanoseconds: 5)) == "b")
         #expect(queue.popDue(Instant(nanoseconds: 5)) == "a")
         #expect(queue.isEmpty && queue.earliest == nil)
     }
 
-    @Test func `nothing comes out before its time`() {
+    @Test func `no key expires early`() {
         var queue = DeadlineQueue<String>()
-        queue.set("a", Instant(nanoseconds: 5))
+        queue.set("a", instant: Instant(nanoseconds: 5))
         #expect(queue.popDue(Instant(nanoseconds: 4)) == nil)
-        queue.set("a", Instant(nanoseconds: 9))
+        queue.set("a", instant: Instant(nanoseconds: 9))
         #expect(queue.popDue(Instant(nanoseconds: 5)) == nil)
         #expect(queue.popDue(Instant(nanoseconds: 9)) == "a")
         #expect(queue.earliest == nil)

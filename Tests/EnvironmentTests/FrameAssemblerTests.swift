@@ -12,20 +12,20 @@ import Testing
         }
     }
 
-    @Test func `cuts the same frames however the stream is cut into chunks`() throws {
+    @Test func `yields the same frames for any chunking of the stream`() throws {
         var random = SeededRandom(seed: 11)
         for round in 0..<300 {
-            let sizeMax = [9, 3000, 90_000][round % 3]
+            let maxSize = [9, 3000, 90_000][round % 3]
             let sizes = (0..<Int.random(in: 1...8, using: &random)).map { _ in
-                Int.random(in: 0...sizeMax, using: &random)
+                Int.random(in: 0...maxSize, using: &random)
             }
             let payloads = sizes.map { size in (0..<size).map { UInt8(truncatingIfNeeded: $0 &+ size) } }
             let stream = framed(payloads)
-            var assembler = FrameAssembler(lengthMax: 90_000, buffers: BufferPool(idleBytesMax: 1 << 20))
+            var assembler = FrameAssembler(maxLength: 90_000, buffers: BufferPool(maxIdleBytes: 1 << 20))
             var frames: [[UInt8]] = []
             var position = 0
             while position < stream.count {
-                let count = min(Int.random(in: 1...max(700, sizeMax * 2), using: &random), stream.count - position)
+                let count = min(Int.random(in: 1...max(700, maxSize * 2), using: &random), stream.count - position)
                 if let target = assembler.receiveTarget(), Bool.random(using: &random) {
                     let fitting = min(count, target.capacity)
                     let chunk = ByteSlice(Array(stream[position..<position + fitting]))
@@ -40,14 +40,14 @@ import Testing
                 }
             }
             #expect(frames == payloads)
-            #expect(assembler.heldCount == 0)
+            #expect(assembler.bufferedBytes == 0)
         }
     }
 
     @Test func `large frames after the first are not copied`() throws {
         let payload = [UInt8](repeating: 7, count: 65_700)
         let stream = framed(Array(repeating: payload, count: 12))
-        var assembler = FrameAssembler(lengthMax: 100_000, buffers: BufferPool(idleBytesMax: 1 << 20))
+        var assembler = FrameAssembler(maxLength: 100_000, buffers: BufferPool(maxIdleBytes: 1 << 20))
         try assembler.receive(ByteSlice(Array(stream.prefix(65_704))), isInTarget: false) { _ in }
         var position = 65_704
         var delivered = 0
@@ -64,23 +64,23 @@ import Testing
             position += chunk.count
         }
         #expect(delivered == 11)
-        #expect(assembler.heldCount == 0)
+        #expect(assembler.bufferedBytes == 0)
     }
 
-    @Test func `refuses lengths below zero and beyond the limit before it allocates`() {
-        var assembler = FrameAssembler(lengthMax: 100, buffers: BufferPool(idleBytesMax: 0))
+    @Test func `rejects negative and oversized lengths before allocating`() {
+        var assembler = FrameAssembler(maxLength: 100, buffers: BufferPool(maxIdleBytes: 0))
         #expect(throws: FrameAssembler.Failure.tooLong(101)) {
             try assembler.receive(ByteSlice([0, 0, 0, 101]), isInTarget: false) { _ in }
         }
-        var negative = FrameAssembler(lengthMax: 100, buffers: BufferPool(idleBytesMax: 0))
+        var negative = FrameAssembler(maxLength: 100, buffers: BufferPool(maxIdleBytes: 0))
         #expect(throws: FrameAssembler.Failure.negativeLength(-1)) {
             try negative.receive(ByteSlice([255, 255, 255, 255]), isInTarget: false) { _ in }
         }
     }
 
-    @Test func `memory follows what arrived, not what a length claims`() throws {
-        var assembler = FrameAssembler(lengthMax: 1 << 30, buffers: BufferPool(idleBytesMax: 0))
+    @Test func `memory use depends on received bytes, not the declared length`() throws {
+        var assembler = FrameAssembler(maxLength: 1 << 30, buffers: BufferPool(maxIdleBytes: 0))
         try assembler.receive(ByteSlice([0x3f, 0, 0, 0, 1, 2, 3]), isInTarget: false) { _ in }
-        #expect(assembler.heldCount <= 2 * FrameAssembler.trustedLength)
+        #expect(assembler.bufferedBytes <= 2 * FrameAssembler.trustedLength)
     }
 }

@@ -12,7 +12,7 @@ private struct StoppedClock: Clock {
     private func line(_ value: String) -> String {
         let lines = Mutex("")
         Logger(clock: StoppedClock()) { line in lines.withLock { $0 += line } }.info(
-            "quota", "throttled a client", [("client", value)])
+            "quota", message: "throttled a client", fields: [("client", value)])
         return lines.withLock { $0 }
     }
 
@@ -22,12 +22,13 @@ private struct StoppedClock: Clock {
         #expect(line("a b=\"c\"").hasSuffix(" client=\"a b='c'\"\n"))
     }
 
-    /// Clients choose their ids.
+    /// Client IDs are untrusted input.
     @Test(arguments: [
         ("x\u{1b}[2J", "x\\u{1b}[2J"), ("x\rbroker", "x\\rbroker"), ("x\r\ny", "x\\r\\ny"), ("x\u{9b}2J", "x\\u{9b}2J"),
-        ("x\u{202e}y", "x\\u{202e}y"), ("x \u{301}level=y", "\"x \u{301}level=y\""), ("a\"\u{301} b", "\"a'\u{301} b\""),
+        ("x\u{202e}y", "x\\u{202e}y"), ("x \u{301}level=y", "\"x \u{301}level=y\""),
+        ("a\"\u{301} b", "\"a'\u{301} b\""),
     ])
-    func `a value commands no terminal and begins no line`(value: String, written: String) {
+    func `a value cannot inject terminal escapes or newlines`(value: String, written: String) {
         #expect(line(value).utf8.suffix(written.utf8.count + 9).elementsEqual(" client=\(written)\n".utf8))
     }
 }

@@ -9,22 +9,22 @@ import WireProtocol
     @Test func `a new member is given its id first, and joins with it`() throws {
         let coordinator = TestCoordinator()
         let first = coordinator.join()
-        let refused = try #require(coordinator.joined(first))
+        let refused = try #require(coordinator.joinResponse(first))
         #expect(refused.errorCode == .memberIdRequired && refused.memberId == "c-00000000-0000-0000-0000-000000000001")
-        let joined = try #require(coordinator.joined(coordinator.join("g", refused.memberId)))
+        let joined = try #require(coordinator.joinResponse(coordinator.join("g", refused.memberId)))
         #expect(joined.errorCode == .none && joined.generationId == 1 && joined.leader == refused.memberId)
         #expect(joined.members.map(\.memberId) == [refused.memberId] && joined.protocolName == "range")
     }
 
     @Test func `old clients and static members join at once`() throws {
         let coordinator = TestCoordinator()
-        #expect(coordinator.joined(coordinator.join(version: 3))?.errorCode == ErrorCode.none)
+        #expect(coordinator.joinResponse(coordinator.join(version: 3))?.errorCode == ErrorCode.none)
         let other = TestCoordinator()
-        let joined = other.joined(other.join(instance: "i"))
+        let joined = other.joinResponse(other.join(instance: "i"))
         #expect(joined?.errorCode == ErrorCode.none && joined?.memberId.hasPrefix("i-") == true)
     }
 
-    @Test func `the group is written as soon as it is there, and when it is empty again`() throws {
+    @Test func `group metadata is written on creation and when the group becomes empty`() throws {
         let coordinator = TestCoordinator()
         let (id, _) = coordinator.joinWithId()
         guard case .classicGroup(_, let creation?) = coordinator.log.first else { throw Unexpected() }
@@ -38,21 +38,21 @@ import WireProtocol
         #expect(empty.protocolType == "consumer" && coordinator.log.count == 3)
     }
 
-    @Test func `a new group waits for more members as long as they come`() throws {
+    @Test func `each new member extends the initial rebalance delay`() throws {
         let coordinator = TestCoordinator { $0.initialRebalanceDelay = .seconds(3) }
         let one = coordinator.joinWithId()
-        coordinator.pass(.seconds(2))
+        coordinator.advance(.seconds(2))
         let two = coordinator.joinWithId()
-        coordinator.pass(.seconds(3))
-        #expect(coordinator.joined(one.number) == nil)
-        coordinator.pass(.seconds(1))
-        #expect(coordinator.joined(one.number)?.members.count == 2)
-        #expect(coordinator.joined(two.number)?.generationId == 1)
+        coordinator.advance(.seconds(3))
+        #expect(coordinator.joinResponse(one.number) == nil)
+        coordinator.advance(.seconds(1))
+        #expect(coordinator.joinResponse(one.number)?.members.count == 2)
+        #expect(coordinator.joinResponse(two.number)?.generationId == 1)
     }
 
-    @Test func `refuses what does not fit the group`() throws {
-        let coordinator = TestCoordinator { $0.sizeMax = 1 }
-        func code(_ number: UInt64) -> ErrorCode? { coordinator.joined(number)?.errorCode }
+    @Test func `rejects invalid or incompatible joins`() throws {
+        let coordinator = TestCoordinator { $0.maxSize = 1 }
+        func code(_ number: UInt64) -> ErrorCode? { coordinator.joinResponse(number)?.errorCode }
         _ = coordinator.stable()
         #expect(code(coordinator.join("")) == .invalidGroupId)
         #expect(code(coordinator.join(session: 5000)) == .invalidSessionTimeout)
@@ -61,67 +61,70 @@ import WireProtocol
         #expect(code(coordinator.join("h", "nobody")) == .unknownMemberId)
         #expect(code(coordinator.join("h", protocols: [])) == .inconsistentGroupProtocol)
         #expect(code(coordinator.join("h", type: "")) == .inconsistentGroupProtocol)
-        coordinator.core.settings.sizeMax = 5
+        coordinator.core.settings.maxSize = 5
         #expect(code(coordinator.join(protocols: ["sticky"])) == .inconsistentGroupProtocol)
         #expect(code(coordinator.join(type: "connect")) == .inconsistentGroupProtocol)
     }
 
-    @Test func `an id that nobody comes back with is forgotten after the session timeout`() throws {
+    @Test func `a pending member id expires after the session timeout`() throws {
         let coordinator = TestCoordinator()
-        let id = try #require(coordinator.joined(coordinator.join(session: 6000))?.memberId)
-        coordinator.pass(.seconds(7))
-        #expect(coordinator.joined(coordinator.join("g", id))?.errorCode == .unknownMemberId)
+        let id = try #require(coordinator.joinResponse(coordinator.join(session: 6000))?.memberId)
+        coordinator.advance(.seconds(7))
+        #expect(coordinator.joinResponse(coordinator.join("g", id))?.errorCode == .unknownMemberId)
     }
 
-    @Test func `the protocol that most prefer of those that all know is taken`() throws {
+    @Test func `selects the most preferred protocol that all members support`() throws {
         let coordinator = TestCoordinator { $0.initialRebalanceDelay = .seconds(1) }
         let numbers = [["a", "b"], ["b", "a"], ["c", "b", "a"]].map { coordinator.join(protocols: $0, version: 3) }
-        coordinator.pass(.seconds(30))
-        #expect(numbers.map { coordinator.joined($0)?.protocolName } == ["b", "b", "b"])
+        coordinator.advance(.seconds(30))
+        #expect(numbers.map { coordinator.joinResponse($0)?.protocolName } == ["b", "b", "b"])
     }
 
     // MARK: Rebalance
 
-    @Test func `members rejoin, and who does not come in time is left out`() throws {
+    @Test func `a member that misses the rebalance timeout is removed`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
         #expect(coordinator.heartbeat(one, 1) == .rebalanceInProgress)
-        #expect(coordinator.joined(two.number) == nil)
-        // It says that it lives, but does not join.
+        #expect(coordinator.joinResponse(two.number) == nil)
+        // The member sends heartbeats but does not rejoin.
         for _ in 0..<4 {
-            coordinator.pass(.seconds(5))
+            coordinator.advance(.seconds(5))
             _ = coordinator.heartbeat(one, 1)
         }
-        let joined = try #require(coordinator.joined(two.number))
+        let joined = try #require(coordinator.joinResponse(two.number))
         #expect(joined.generationId == 2 && joined.members.map(\.memberId) == [two.id])
         #expect(coordinator.heartbeat(one, 1) == .unknownMemberId)
     }
 
-    @Test func `an assignment is told when all of it is known, and to all`() throws {
+    @Test func `SyncGroup responses wait for the leader's assignment`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
         let again = coordinator.join("g", one)
-        #expect(coordinator.joined(again)?.members.count == 2 && coordinator.joined(two.number)?.members.isEmpty == true)
+        #expect(
+            coordinator.joinResponse(again)?.members.count == 2
+                && coordinator.joinResponse(two.number)?.members.isEmpty == true)
         let waiting = coordinator.sync(two.id, 2)
-        #expect(coordinator.synced(waiting) == nil)
+        #expect(coordinator.syncResponse(waiting) == nil)
         let leading = coordinator.sync(one, 2, [one: "left", two.id: "right", "nobody": "x"])
         #expect(
-            coordinator.synced(leading)?.assignment == bytes("left") && coordinator.synced(waiting)?.assignment == bytes("right"))
-        #expect(coordinator.synced(coordinator.sync(two.id, 2))?.assignment == bytes("right"))
+            coordinator.syncResponse(leading)?.assignment == bytes("left")
+                && coordinator.syncResponse(waiting)?.assignment == bytes("right"))
+        #expect(coordinator.syncResponse(coordinator.sync(two.id, 2))?.assignment == bytes("right"))
         #expect(coordinator.state == "Stable")
     }
 
-    @Test func `who asks for no assignment is taken out`() throws {
+    @Test func `a member that never sends SyncGroup is removed`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
-        #expect(coordinator.joined(two.number)?.generationId == 2)
+        #expect(coordinator.joinResponse(two.number)?.generationId == 2)
         _ = coordinator.sync(one, 2, [one: "left"])
         for _ in 0..<3 {
-            coordinator.pass(.seconds(7))
+            coordinator.advance(.seconds(7))
             _ = coordinator.heartbeat(one, 2)
             _ = coordinator.heartbeat(two.id, 2)
         }
@@ -129,14 +132,14 @@ import WireProtocol
         #expect(coordinator.heartbeat(two.id, 2) == .unknownMemberId)
     }
 
-    @Test func `a silent member goes after its session timeout, one that waits does not`() throws {
+    @Test func `a session expires unless the member is waiting for a JoinGroup response`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
-        coordinator.pass(.seconds(11))
-        #expect(coordinator.joined(two.number)?.members.map(\.memberId) == [two.id])
+        coordinator.advance(.seconds(11))
+        #expect(coordinator.joinResponse(two.number)?.members.map(\.memberId) == [two.id])
         #expect(coordinator.heartbeat(one, 1) == .unknownMemberId)
-        coordinator.pass(.seconds(11))
+        coordinator.advance(.seconds(11))
         #expect(coordinator.heartbeat(two.id, 2) == .unknownMemberId && coordinator.state == "Empty")
     }
 
@@ -144,64 +147,65 @@ import WireProtocol
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         for _ in 0..<5 {
-            coordinator.pass(.seconds(8))
+            coordinator.advance(.seconds(8))
             #expect(coordinator.commit(1, member: one, generation: 1) == .none)
         }
         #expect(coordinator.heartbeat(one, 1) == .none)
     }
 
-    @Test func `a follower that asks again hears the same, a leader begins a rebalance`() throws {
+    @Test func `a rejoin triggers a rebalance from the leader but not from a follower`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
         _ = coordinator.sync(one, 2, [:])
         _ = coordinator.sync(two.id, 2)
-        let follower = try #require(coordinator.joined(coordinator.join("g", two.id)))
+        let follower = try #require(coordinator.joinResponse(coordinator.join("g", two.id)))
         #expect(follower.generationId == 2 && follower.members.isEmpty && coordinator.state == "Stable")
         let leader = coordinator.join("g", one)
-        #expect(coordinator.joined(leader) == nil && coordinator.state == "PreparingRebalance")
-        #expect(coordinator.joined(coordinator.join("g", two.id))?.generationId == 3)
-        #expect(coordinator.joined(leader)?.generationId == 3)
+        #expect(coordinator.joinResponse(leader) == nil && coordinator.state == "PreparingRebalance")
+        #expect(coordinator.joinResponse(coordinator.join("g", two.id))?.generationId == 3)
+        #expect(coordinator.joinResponse(leader)?.generationId == 3)
     }
 
-    @Test func `only members of the generation are listened to`() throws {
+    @Test func `rejects unknown members and wrong generations`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         #expect(coordinator.heartbeat("nobody", 1) == .unknownMemberId)
         #expect(coordinator.heartbeat(one, 0) == .illegalGeneration)
-        #expect(coordinator.synced(coordinator.sync(one, 9))?.errorCode == .illegalGeneration)
-        #expect(coordinator.synced(coordinator.sync("nobody", 1))?.errorCode == .unknownMemberId)
-        #expect(coordinator.synced(coordinator.sync(one, 1, group: "none"))?.errorCode == .unknownMemberId)
+        #expect(coordinator.syncResponse(coordinator.sync(one, 9))?.errorCode == .illegalGeneration)
+        #expect(coordinator.syncResponse(coordinator.sync("nobody", 1))?.errorCode == .unknownMemberId)
+        #expect(coordinator.syncResponse(coordinator.sync(one, 1, group: "none"))?.errorCode == .unknownMemberId)
     }
 
     @Test func `several members leave at once, static ones by their instance`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable(instance: "i")
-        #expect(coordinator.leave(("nobody", nil), ("", "i"), ("", "j")) == [.unknownMemberId, .none, .unknownMemberId])
+        #expect(
+            coordinator.leave(("nobody", nil), ("", "i"), ("", "j")) == [.unknownMemberId, .none, .unknownMemberId])
         #expect(coordinator.state == "Empty" && coordinator.heartbeat(one, 1) == .unknownMemberId)
     }
 
-    @Test func `an assignment that the log would not take is refused, and the group goes on`() throws {
-        let coordinator = TestCoordinator { $0.recordBytesMax = 2000 }
-        let one = try #require(coordinator.joined(coordinator.join(version: 3))?.memberId)
+    @Test func `an oversized assignment is rejected and the group recovers`() throws {
+        let coordinator = TestCoordinator { $0.maxRecordBytes = 2000 }
+        let one = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
         let refused = coordinator.sync(one, 1, [one: String(repeating: "x", count: 3000)])
-        #expect(coordinator.synced(refused)?.errorCode == .unknownServerError)
-        #expect(coordinator.joined(coordinator.join("g", one))?.generationId == 2)
-        #expect(coordinator.synced(coordinator.sync(one, 2, [one: "small"]))?.assignment == bytes("small"))
+        #expect(coordinator.syncResponse(refused)?.errorCode == .unknownServerError)
+        #expect(coordinator.joinResponse(coordinator.join("g", one))?.generationId == 2)
+        #expect(coordinator.syncResponse(coordinator.sync(one, 2, [one: "small"]))?.assignment == bytes("small"))
     }
 
     // MARK: Static members
 
-    @Test func `a static member that comes back goes on with its assignment`() throws {
+    @Test func `a rejoining static member keeps its assignment`() throws {
         let coordinator = TestCoordinator()
         let old = coordinator.stable(instance: "i")
         let records = coordinator.log.count
-        let back = try #require(coordinator.joined(coordinator.join(instance: "i")))
+        let back = try #require(coordinator.joinResponse(coordinator.join(instance: "i")))
         #expect(back.errorCode == .none && back.generationId == 1 && back.memberId != old)
         #expect(back.leader == back.memberId && back.skipAssignment && back.members.count == 1)
         #expect(coordinator.log.count == records + 1)
-        #expect(coordinator.synced(coordinator.sync(back.memberId, 1))?.assignment == bytes("all"))
+        #expect(coordinator.syncResponse(coordinator.sync(back.memberId, 1))?.assignment == bytes("all"))
         #expect(coordinator.heartbeat(old, 1, instance: "i") == .fencedInstanceId)
         #expect(coordinator.commit(3, member: old, generation: 1) == .unknownMemberId)
     }
@@ -209,52 +213,53 @@ import WireProtocol
     @Test func `an old client that comes back as the static leader is not told to lead`() throws {
         let coordinator = TestCoordinator()
         let old = coordinator.stable(instance: "i")
-        let back = try #require(coordinator.joined(coordinator.join(instance: "i", version: 8)))
+        let back = try #require(coordinator.joinResponse(coordinator.join(instance: "i", version: 8)))
         #expect(back.leader == old && back.members.isEmpty && !back.skipAssignment)
     }
 
-    @Test func `who waits under the name of an instance is fenced by the next of that name`() throws {
+    @Test func `a pending join is fenced by a new join with the same instance id`() throws {
         let coordinator = TestCoordinator { $0.initialRebalanceDelay = .seconds(3) }
         let first = coordinator.join(instance: "i")
         let second = coordinator.join(instance: "i")
-        #expect(coordinator.joined(first)?.errorCode == .fencedInstanceId)
-        coordinator.pass(.seconds(30))
-        #expect(coordinator.joined(second)?.generationId == 1 && coordinator.joined(second)?.members.count == 1)
+        #expect(coordinator.joinResponse(first)?.errorCode == .fencedInstanceId)
+        coordinator.advance(.seconds(30))
+        #expect(
+            coordinator.joinResponse(second)?.generationId == 1 && coordinator.joinResponse(second)?.members.count == 1)
     }
 
     @Test func `a static member is waited for until its session ends`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.join(instance: "i", session: 60_000)
-        let id = try #require(coordinator.joined(one)?.memberId)
+        let id = try #require(coordinator.joinResponse(one)?.memberId)
         _ = coordinator.sync(id, 1, [id: "all"])
         let two = coordinator.joinWithId()
-        coordinator.pass(.seconds(20))
-        // The rebalance is over; it is a member yet, with nothing to do.
-        #expect(coordinator.joined(two.number)?.generationId == 2)
+        coordinator.advance(.seconds(20))
+        // The rebalance is complete, and the static member is still in the group.
+        #expect(coordinator.joinResponse(two.number)?.generationId == 2)
         #expect(coordinator.describe()?.members.count == 2)
     }
 
     // MARK: Failover
 
-    @Test func `a group is read back with its members, and watched anew`() throws {
+    @Test func `a reloaded group keeps its members and restarts their session timers`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         #expect(coordinator.commit(5, member: one, generation: 1) == .none)
         let other = coordinator.reloaded()
         #expect(other.describe() == coordinator.describe())
         #expect(other.heartbeat(one, 1) == .none && other.fetch() == "5")
-        other.pass(.seconds(11))
+        other.advance(.seconds(11))
         #expect(other.state == "Empty")
     }
 
-    @Test func `a group that became smaller by configuration is rebalanced when it is loaded`() throws {
+    @Test func `a group above the maximum size rebalances when loaded`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         let two = coordinator.joinWithId()
         _ = coordinator.join("g", one)
         _ = coordinator.sync(one, 2, [:])
         _ = coordinator.sync(two.id, 2)
-        coordinator.core.settings.sizeMax = 1
+        coordinator.core.settings.maxSize = 1
         #expect(coordinator.reloaded().state == "PreparingRebalance")
     }
 }

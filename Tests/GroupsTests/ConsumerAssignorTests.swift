@@ -3,7 +3,7 @@ import Groups
 import Testing
 
 @Suite struct ConsumerAssignorTests {
-    /// Members m0, m1, … that read the topics of the given positions.
+    /// Builds a problem whose members subscribe to the topics at the given indexes.
     private static func problem(
         _ partitions: [Int], _ subscriptions: [[Int]], _ current: [TopicAssignment] = []
     ) -> AssignmentProblem {
@@ -20,19 +20,21 @@ import Testing
 
     static func load(_ assignment: TopicAssignment) -> Int { assignment.values.reduce(0) { $0 + $1.count } }
 
-    /// What is wrong with an answer, whatever the assignor.
-    static func faults(_ problem: AssignmentProblem, _ answer: [TopicAssignment]) -> [String] {
-        guard answer.count == problem.members.count else { return ["an answer for each member"] }
+    /// Returns violations of the invariants that apply to every assignor.
+    static func violations(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> [String] {
+        guard result.count == problem.members.count else { return ["an answer for each member"] }
         var owners: [Uuid: [Int32: Int]] = [:]
-        var faults: [String] = []
-        for (position, assignment) in answer.enumerated() {
+        var violations: [String] = []
+        for (position, assignment) in result.enumerated() {
             let read = Set(problem.members[position].topics.map { problem.topics[$0].id })
             for (id, partitions) in assignment {
-                if !read.contains(id) { faults.append("\(position) does not read \(id)") }
-                if partitions.isEmpty || partitions != partitions.sorted() { faults.append("\(partitions) in order") }
+                if !read.contains(id) { violations.append("\(position) does not read \(id)") }
+                if partitions.isEmpty || partitions != partitions.sorted() {
+                    violations.append("\(partitions) in order")
+                }
                 for partition in partitions {
                     if owners[id, default: [:]].updateValue(position, forKey: partition) != nil {
-                        faults.append("\(id)-\(partition) has two owners")
+                        violations.append("\(id)-\(partition) has two owners")
                     }
                 }
             }
@@ -40,10 +42,10 @@ import Testing
         for (index, topic) in problem.topics.enumerated()
         where problem.members.contains(where: { $0.topics.contains(index) }) {
             if owners[topic.id, default: [:]].keys.sorted() != (0..<Int32(topic.partitionCount)).map({ $0 }) {
-                faults.append("all partitions of \(index)")
+                violations.append("all partitions of \(index)")
             }
         }
-        return faults
+        return violations
     }
 
     static func random(_ random: inout SeededRandom) -> AssignmentProblem {
@@ -56,16 +58,16 @@ import Testing
     }
 
     @Test(arguments: ServerAssignor.allCases)
-    func `gives every partition to exactly one of its readers`(assignor: ServerAssignor) {
+    func `assigns every partition to exactly one subscriber`(assignor: ServerAssignor) {
         var random = SeededRandom(seed: 1)
         for _ in 0..<400 {
             let problem = Self.random(&random)
-            #expect(Self.faults(problem, assignor.assign(problem)) == [])
+            #expect(Self.violations(problem, assignor.assign(problem)) == [])
         }
     }
 
     @Test(arguments: ServerAssignor.allCases)
-    func `gives the same answer to the same question`(assignor: ServerAssignor) {
+    func `assignment is deterministic`(assignor: ServerAssignor) {
         var random = SeededRandom(seed: 2)
         for _ in 0..<100 {
             let problem = Self.random(&random)
@@ -77,12 +79,12 @@ import Testing
         var random = SeededRandom(seed: 3)
         for _ in 0..<400 {
             let problem = Self.random(&random)
-            let answer = ServerAssignor.uniform.assign(problem)
-            for (from, assignment) in answer.enumerated() {
+            let result = ServerAssignor.uniform.assign(problem)
+            for (from, assignment) in result.enumerated() {
                 for topic in assignment.keys {
                     for (to, member) in problem.members.enumerated()
                     where member.topics.contains(where: { problem.topics[$0].id == topic }) {
-                        #expect(Self.load(answer[from]) <= Self.load(answer[to]) + 1)
+                        #expect(Self.load(result[from]) <= Self.load(result[to]) + 1)
                     }
                 }
             }
@@ -134,16 +136,16 @@ import Testing
         }
     }
 
-    @Test func `range gives each reader one run, the same of topics alike`() {
-        let answer = ServerAssignor.range.assign(Self.problem([5, 5, 2], [[0, 1], [0, 1], [0, 1, 2]]))
+    @Test func `range assigns contiguous ranges and co-partitions equal-sized topics`() {
+        let result = ServerAssignor.range.assign(Self.problem([5, 5, 2], [[0, 1], [0, 1], [0, 1, 2]]))
         let ids = (0..<3).map { Uuid(high: 7, low: UInt64($0)) }
-        #expect(answer[0] == [ids[0]: [0, 1], ids[1]: [0, 1]])
-        #expect(answer[1] == [ids[0]: [2, 3], ids[1]: [2, 3]])
-        #expect(answer[2] == [ids[0]: [4], ids[1]: [4], ids[2]: [0, 1]])
+        #expect(result[0] == [ids[0]: [0, 1], ids[1]: [0, 1]])
+        #expect(result[1] == [ids[0]: [2, 3], ids[1]: [2, 3]])
+        #expect(result[2] == [ids[0]: [4], ids[1]: [4], ids[2]: [0, 1]])
     }
 
-    @Test func `range keeps a static member's place by its instance`() {
-        func answer(_ ids: [(String, String?)]) -> [String: [Int32]] {
+    @Test func `range orders static members by instance id`() {
+        func result(_ ids: [(String, String?)]) -> [String: [Int32]] {
             let topic = AssignmentProblem.Topic(id: Uuid(high: 7, low: 0), partitionCount: 4)
             let members = ids.sorted { $0.0 < $1.0 }.map {
                 AssignmentProblem.Member(id: $0.0, instanceId: $0.1, topics: [0], current: [:])
@@ -152,13 +154,13 @@ import Testing
             return Dictionary(
                 uniqueKeysWithValues: zip(members, parts).map { ($0.instanceId ?? $0.id, $1[topic.id] ?? []) })
         }
-        let before = answer([("x", "i1"), ("b", "i2"), ("a", nil)])
+        let before = result([("x", "i1"), ("b", "i2"), ("a", nil)])
         #expect(before == ["i1": [0, 1], "i2": [2], "a": [3]])
-        #expect(answer([("c", "i1"), ("z", "i2"), ("a", nil)]) == before)
+        #expect(result([("c", "i1"), ("z", "i2"), ("a", nil)]) == before)
     }
 
     @Test(arguments: ServerAssignor.allCases)
-    func `a thousand members of ten topics are no long work`(assignor: ServerAssignor) {
+    func `assigns ten topics to a thousand members quickly`(assignor: ServerAssignor) {
         let partitions = [Int](repeating: 100, count: 10)
         let all = Array(0..<10)
         let same = Self.problem(partitions, [[Int]](repeating: all, count: 1000))
@@ -166,10 +168,10 @@ import Testing
         let differing = Self.problem(partitions, [[Int]](repeating: all, count: 999) + [[0]])
         let clock = ContinuousClock()
         for problem in [same, differing] {
-            var answer: [TopicAssignment] = []
-            let time = clock.measure { answer = assignor.assign(problem) }
-            #expect(Self.faults(problem, answer) == [])
-            #expect(answer.allSatisfy { Self.load($0) <= (assignor == .uniform ? 1 : 10) })
+            var result: [TopicAssignment] = []
+            let time = clock.measure { result = assignor.assign(problem) }
+            #expect(Self.violations(problem, result) == [])
+            #expect(result.allSatisfy { Self.load($0) <= (assignor == .uniform ? 1 : 10) })
             // A quadratic loop takes minutes in a debug build.
             #expect(time < .seconds(60))
             print("\(assignor) \(time)")

@@ -6,7 +6,7 @@ import Groups
 import Testing
 import WireProtocol
 
-/// Classic members in a consumer group, and the way from one protocol to the other.
+/// Tests classic members in a consumer group, and migration between the two protocols.
 @Suite struct ConsumerClassicTests {
     private let a = ConsumerHarness.id(0)
 
@@ -39,7 +39,9 @@ import WireProtocol
         return ByteSlice([0, 3] + data.encoded(version: 3).array)
     }
 
-    private func classicGroup(_ members: [(String, [Int32])], userData: [UInt8]? = nil, generation: Int32 = 5) -> ClassicMembers {
+    private func classicGroup(_ members: [(String, [Int32])], userData: [UInt8]? = nil, generation: Int32 = 5)
+        -> ClassicMembers
+    {
         ClassicMembers(
             generation: generation, protocolType: "consumer", protocolName: "range",
             members: members.map { entry in
@@ -51,7 +53,7 @@ import WireProtocol
             })
     }
 
-    /// The classic group of the members, after a member of the consumer protocol came.
+    /// Upgrades the classic group by joining a consumer-protocol member.
     private func upgraded(
         _ harness: ConsumerHarness, _ classic: ClassicMembers, _ epoch: Int32 = 0
     ) -> (ConsumerGroup?, ConsumerGroupHeartbeatResponse) {
@@ -65,10 +67,13 @@ import WireProtocol
         }
         var step = GroupResult()
         let group = ConsumerGroup.upgrading(
-            "g", classic, request, harness.client(1), ReplyToken(harness.token()), harness.context, &step)
+            "g", classic: classic, request: request, client: harness.client(1), token: ReplyToken(harness.token()),
+            context: harness.context, result: &step)
         harness.records += step.records
         if let group { harness.group = group }
-        guard let response = step.replies.last?.content as? ConsumerGroupHeartbeatResponse else { return (group, .init()) }
+        guard let response = step.replies.last?.content as? ConsumerGroupHeartbeatResponse else {
+            return (group, .init())
+        }
         return (group, response)
     }
 
@@ -93,7 +98,9 @@ import WireProtocol
         var step = GroupResult()
         let client = harness.client(version, "old")
         harness.classic =
-            harness.group.joinGroup(request, client, ReplyToken(harness.token()), harness.context, &step) ?? harness.classic
+            harness.group.joinGroup(
+                request, client: client, token: ReplyToken(harness.token()), context: harness.context, result: &step)
+            ?? harness.classic
         harness.records += step.records
         guard let response = step.replies.first?.content as? JoinGroupResponse else { return .init() }
         return response
@@ -108,7 +115,7 @@ import WireProtocol
             $0.protocolName = "range"
         }
         var step = GroupResult()
-        harness.group.syncGroup(request, ReplyToken(harness.token()), harness.context, &step)
+        harness.group.syncGroup(request, token: ReplyToken(harness.token()), context: harness.context, result: &step)
         guard let response = step.replies.first?.content as? SyncGroupResponse else { return .init() }
         return response
     }
@@ -120,7 +127,7 @@ import WireProtocol
             HeartbeatRequest {
                 $0.memberId = memberId
                 $0.generationId = generation
-            }, harness.context, &step)
+            }, context: harness.context, result: &step)
     }
 
     private func given(_ response: SyncGroupResponse) throws -> [String: [Int32]] {
@@ -131,11 +138,11 @@ import WireProtocol
 
     // MARK: Upgrade
 
-    @Test func `a classic group becomes a consumer group, and all it has stays where it is`() {
+    @Test func `upgrading a classic group preserves its assignments`() {
         let harness = ConsumerHarness(topics: [("a", 3)])
-        let (group, answer) = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
-        #expect(group != nil && answer.errorCode == .none && answer.memberEpoch == 6)
-        #expect(answer.partitions == [:])
+        let (group, response) = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
+        #expect(group != nil && response.errorCode == .none && response.memberEpoch == 6)
+        #expect(response.partitions == [:])
         #expect(
             harness.records.map(\.brief) == [
                 "-classic", "member c1", "member c2", "epoch 5", "target c1", "target c2", "target epoch 5",
@@ -147,46 +154,48 @@ import WireProtocol
         #expect(harness.group.described(harness.context).members.map(\.memberType) == [0, 0, 1])
     }
 
-    @Test(arguments: [0, 1, 2] as [Int32]) func `a classic group of any generation becomes a consumer group`(generation: Int32) {
+    @Test(arguments: [0, 1, 2] as [Int32]) func `a classic group of any generation becomes a consumer group`(
+        generation: Int32
+    ) {
         let harness = ConsumerHarness(topics: [("a", 3)])
-        let (_, answer) = upgraded(harness, classicGroup([("c1", [0, 1, 2])], generation: generation))
-        #expect(answer.errorCode == .none && answer.memberEpoch > generation)
+        let (_, response) = upgraded(harness, classicGroup([("c1", [0, 1, 2])], generation: generation))
+        #expect(response.errorCode == .none && response.memberEpoch > generation)
     }
 
-    @Test func `what nobody has at a conversion waits until all classic members were heard of`() throws {
+    @Test func `after an upgrade, unowned partitions wait until all classic members rejoin`() throws {
         let harness = ConsumerHarness(topics: [("a", 3)])
-        // The last generation took 2 from one of them, which may not know it yet.
+        // The last generation revoked partition 2 from a member that may not know yet.
         _ = upgraded(harness, classicGroup([("c1", [0]), ("c2", [1])]))
-        #expect(harness.beat("new", 6).partitions == nil)
+        #expect(harness.heartbeat("new", 6).partitions == nil)
         #expect(join(harness, "c1", owned: [("a", [0])]).generationId == 6)
-        #expect(harness.beat("new", 6).partitions == nil)
+        #expect(harness.heartbeat("new", 6).partitions == nil)
         #expect(join(harness, "c2", owned: [("a", [1])]).generationId == 6)
-        #expect(harness.beat("new", 6).partitions == [a: [2]])
+        #expect(harness.heartbeat("new", 6).partitions == [a: [2]])
     }
 
-    @Test func `classic members give up and get without seeing that the protocol has changed`() throws {
+    @Test func `classic members rebalance transparently in an upgraded group`() throws {
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
         let asked = join(harness, "c1", owned: [("a", [0, 1])])
         #expect(asked.errorCode == .none && asked.generationId == 5 && asked.protocolName == "range")
         #expect(asked.members.isEmpty && asked.leader == "")
-        // The sync says what to keep; then it gives up and joins again.
+        // SyncGroup returns the partitions to keep. The member revokes the rest and rejoins.
         #expect(try given(sync(harness, "c1", 5)) == ["a": [0]])
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
-        #expect(harness.beat("new", 6).partitions == nil)
+        #expect(harness.heartbeat("new", 6).partitions == nil)
         let gave = join(harness, "c1", owned: [("a", [0])])
         #expect(gave.generationId == 6)
         #expect(try given(sync(harness, "c1", 6)) == ["a": [0]])
         #expect(heartbeat(harness, "c1", 6) == .none)
-        #expect(harness.beat("new", 6).partitions == [a: [1]])
-        // The other one has all it shall have, and only has to come to the epoch.
+        #expect(harness.heartbeat("new", 6).partitions == [a: [1]])
+        // The other member already has its target assignment and only needs the new epoch.
         #expect(heartbeat(harness, "c2", 5) == .rebalanceInProgress)
         #expect(join(harness, "c2", owned: [("a", [2])]).generationId == 6)
         #expect(harness.group.stateName == "Stable")
     }
 
-    @Test func `a classic member waits until others have given up`() throws {
+    @Test func `a classic member waits for other members to revoke its partitions`() throws {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
         let asked = join(harness, "", version: 9)
@@ -195,27 +204,27 @@ import WireProtocol
         #expect(joined.generationId == 3)
         #expect(try given(sync(harness, asked.memberId, 3)) == [:])
         #expect(heartbeat(harness, asked.memberId, 3) == .none)
-        _ = harness.beat("n1", 2, owned: [a: [0, 1]])
-        _ = harness.beat("n1", 2, owned: [a: [0]])
+        _ = harness.heartbeat("n1", 2, owned: [a: [0, 1]])
+        _ = harness.heartbeat("n1", 2, owned: [a: [0]])
         #expect(heartbeat(harness, asked.memberId, 3) == .rebalanceInProgress)
         #expect(join(harness, asked.memberId).generationId == 3)
         #expect(try given(sync(harness, asked.memberId, 3)) == ["a": [1]])
     }
 
-    @Test func `a classic member joins with an id that it was given, once, and with no other`() {
+    @Test func `a classic member can only join with an issued, unexpired member id`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
         #expect(join(harness, "of a former life").errorCode == .unknownMemberId)
         let asked = join(harness, "")
         #expect(asked.errorCode == .memberIdRequired)
         #expect(join(harness, asked.memberId).errorCode == .none)
-        // Its session ends, and it comes back late, with what it believes to own.
+        // The session expires, and the member rejoins with stale owned partitions.
         harness.wait(.seconds(11))
         #expect(!harness.group.members.keys.contains(asked.memberId))
         #expect(join(harness, asked.memberId, owned: [("a", [0])]).errorCode == .unknownMemberId)
     }
 
-    @Test func `an id that was given is forgotten when its time is over`() {
+    @Test func `a pending member id expires`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
         let asked = join(harness, "")
@@ -223,14 +232,14 @@ import WireProtocol
         #expect(join(harness, asked.memberId).errorCode == .unknownMemberId)
     }
 
-    @Test func `who lost its static name is told so when it commits`() {
+    @Test func `a commit from a replaced static member is fenced`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("n1", ["a"])
         let first = join(harness, "", instance: "i")
         let second = join(harness, "", instance: "i")
-        func code(_ answer: JoinGroupResponse, _ instance: String?) -> CommitPermission {
+        func code(_ response: JoinGroupResponse, _ instance: String?) -> CommitPermission {
             harness.group.validateCommit(
-                answer.memberId, instance: instance, epoch: answer.generationId, isTransactional: false, version: 8)
+                response.memberId, instance: instance, epoch: response.generationId, isTransactional: false, version: 8)
         }
         #expect(code(second, "i") == .granted)
         #expect(code(first, "i") == .rejected(.fencedInstanceId))
@@ -238,49 +247,50 @@ import WireProtocol
     }
 
     @Test func `a group is not converted when the policy or its members forbid it`() {
-        func refusal(
+        func rejectionMessage(
             _ classic: ClassicMembers, _ policy: GroupSettings.MigrationPolicy = .bidirectional, _ size: Int = 9
         )
             -> String?
         {
             let harness = ConsumerHarness()
             harness.settings.migrationPolicy = policy
-            harness.settings.consumer.sizeMax = size
-            let (group, answer) = upgraded(harness, classic)
-            #expect(group == nil && harness.records.isEmpty && answer.errorCode == .groupIdNotFound)
-            return answer.errorMessage
+            harness.settings.consumer.maxSize = size
+            let (group, response) = upgraded(harness, classic)
+            #expect(group == nil && harness.records.isEmpty && response.errorCode == .groupIdNotFound)
+            return response.errorMessage
         }
         let classic = classicGroup([("c1", [0])])
         let start = "Cannot upgrade classic group g to consumer group because "
-        #expect(refusal(classic, .downgrade) == start + "online upgrade is disabled.")
-        #expect(refusal(classic, .disabled) == start + "online upgrade is disabled.")
-        #expect(refusal(classic, .upgrade, 0) == start + "the group size exceeds the consumer group maximum size.")
+        #expect(rejectionMessage(classic, .downgrade) == start + "online upgrade is disabled.")
+        #expect(rejectionMessage(classic, .disabled) == start + "online upgrade is disabled.")
+        #expect(
+            rejectionMessage(classic, .upgrade, 0) == start + "the group size exceeds the consumer group maximum size.")
         var other = classic
         other.protocolType = "connect"
-        #expect(refusal(other) == start + "the group does not use the consumer embedded protocol.")
+        #expect(rejectionMessage(other) == start + "the group does not use the consumer embedded protocol.")
         var broken = classic
         broken.members[0].protocols[0].metadata = ByteSlice([0, 1, 0, 0])
-        #expect(refusal(broken) == start + "the embedded consumer protocol is malformed.")
-        #expect(refusal(classicGroup([("c1", [0])], userData: [1]))?.contains("custom assignor") == true)
+        #expect(rejectionMessage(broken) == start + "the embedded consumer protocol is malformed.")
+        #expect(rejectionMessage(classicGroup([("c1", [0])], userData: [1]))?.contains("custom assignor") == true)
     }
 
     @Test func `a heartbeat that does not join converts nothing`() {
         let harness = ConsumerHarness()
-        let (group, answer) = upgraded(harness, classicGroup([("c1", [0])]), 3)
+        let (group, response) = upgraded(harness, classicGroup([("c1", [0])]), 3)
         #expect(group == nil && harness.records.isEmpty)
-        #expect(answer.errorCode == .groupIdNotFound && answer.errorMessage == "Group g is not a consumer group.")
+        #expect(response.errorCode == .groupIdNotFound && response.errorMessage == "Group g is not a consumer group.")
     }
 
     @Test func `a member that is refused leaves the classic group as it is`() {
         let harness = ConsumerHarness()
-        harness.settings.consumer.sizeMax = 1
-        let (group, answer) = upgraded(harness, classicGroup([("c1", [0])]))
-        #expect(group == nil && harness.records.isEmpty && answer.errorCode == .groupMaxSizeReached)
+        harness.settings.consumer.maxSize = 1
+        let (group, response) = upgraded(harness, classicGroup([("c1", [0])]))
+        #expect(group == nil && harness.records.isEmpty && response.errorCode == .groupMaxSizeReached)
     }
 
     // MARK: Classic requests
 
-    @Test func `classic requests of others are refused`() {
+    @Test func `invalid classic requests are rejected`() {
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0])]))
         #expect(heartbeat(harness, "nobody", 5) == .unknownMemberId)
@@ -343,7 +353,7 @@ import WireProtocol
                 $0.groupInstanceId = entry.1
             }
         }
-        let (answers, classic) = harness.group.leaveGroup(identities, harness.context, &step)
+        let (answers, classic) = harness.group.leaveGroup(identities, context: harness.context, result: &step)
         #expect(answers.map(\.errorCode) == [.none, .none, .none, .unknownMemberId, .fencedInstanceId])
         #expect(classic == nil && harness.group.members.keys.sorted() == ["c2"])
         #expect(step.records.last?.brief == "epoch 8")
@@ -355,7 +365,7 @@ import WireProtocol
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = upgraded(harness, classicGroup([("c1", [0, 1]), ("c2", [2])]))
         harness.records = []
-        #expect(harness.beat("new", -1).errorCode == .none)
+        #expect(harness.heartbeat("new", -1).errorCode == .none)
         let classic = try #require(harness.classic)
         #expect(
             harness.records.map(\.brief) == [
@@ -368,7 +378,7 @@ import WireProtocol
         #expect(classic.members.map(\.id) == ["c1", "c2"])
         #expect(classic.members.map(\.sessionTimeoutMs) == [10_000, 10_000])
         #expect(classic.members[1].assignment == assignment([("a", [2])]))
-        guard case .classicGroup(_, let value?) = classic.record("g", harness.context.moment) else {
+        guard case .classicGroup(_, let value?) = classic.record("g", moment: harness.context.moment) else {
             Issue.record("no record")
             return
         }
@@ -389,43 +399,43 @@ import WireProtocol
         #expect(harness.classic?.members.map(\.id) == ["c1"])
     }
 
-    @Test func `the group stays a consumer group when the policy says so, or nobody stays`() {
+    @Test func `the migration policy can prevent a downgrade`() {
         let harness = ConsumerHarness(topics: [("a", 3)])
         harness.settings.migrationPolicy = .upgrade
         _ = upgraded(harness, classicGroup([("c1", [0, 1])]))
-        _ = harness.beat("new", -1)
+        _ = harness.heartbeat("new", -1)
         #expect(harness.classic == nil && !harness.group.isDeleted)
         #expect(harness.group.members.keys.sorted() == ["c1"])
     }
 
-    @Test func `classic members that are left alone go on with new partitions`() throws {
+    @Test func `remaining classic members are assigned new partitions`() throws {
         let harness = ConsumerHarness(topics: [("a", 2)])
         harness.settings.migrationPolicy = .upgrade
         _ = upgraded(harness, classicGroup([("c1", [0, 1])]))
-        _ = harness.beat("new", -1)
+        _ = harness.heartbeat("new", -1)
         harness.change { ConsumerHarness.addPartition(a, 2, to: &$0) }
         #expect(heartbeat(harness, "c1", 5) == .rebalanceInProgress)
         let generation = join(harness, "c1", owned: [("a", [0, 1])]).generationId
         #expect(try given(sync(harness, "c1", generation)) == ["a": [0, 1, 2]])
     }
 
-    @Test func `a classic member that takes the place of the last static one makes the group classic`() throws {
+    @Test func `replacing the last static member with a classic member downgrades the group`() throws {
         let harness = ConsumerHarness(topics: [("a", 3)])
         _ = harness.join("s1", ["a"], instance: "i")
-        let answer = join(harness, "", instance: "i")
-        #expect(answer.errorCode == .none && answer.generationId == 2)
+        let response = join(harness, "", instance: "i")
+        #expect(response.errorCode == .none && response.generationId == 2)
         let classic = try #require(harness.classic)
-        #expect(classic.members.map(\.instanceId) == ["i"] && classic.members.map(\.id) == [answer.memberId])
+        #expect(classic.members.map(\.instanceId) == ["i"] && classic.members.map(\.id) == [response.memberId])
         #expect(classic.members[0].assignment == assignment([("a", [0, 1, 2])]))
         #expect(!classic.needsRebalance && classic.generation == 2)
     }
 
-    @Test func `what is converted there and back is the same`() throws {
+    @Test func `an upgrade followed by a downgrade restores the group`() throws {
         let harness = ConsumerHarness(topics: [("a", 3)])
         let before = classicGroup([("c1", [0, 1]), ("c2", [2])])
         _ = upgraded(harness, before)
-        // The new member leaves before anything moved; the targets of its time are the assignments now.
-        _ = harness.beat("new", -1)
+        // The new member leaves before any partition moves, so the target assignments become the classic assignments.
+        _ = harness.heartbeat("new", -1)
         var after = try #require(harness.classic)
         after.generation = before.generation
         after.needsRebalance = false

@@ -6,11 +6,11 @@ import Groups
 import Testing
 import WireProtocol
 
-/// What tools and offsets ask of a consumer group, and where its settings come from.
+/// Tests consumer group descriptions, offset validation and settings.
 @Suite struct ConsumerDescribeTests {
     private let a = ConsumerHarness.id(0)
 
-    @Test func `a group is described with what its members have and shall have`() throws {
+    @Test func `describe returns current and target assignments`() throws {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("m1", ["a"], instance: "i")
         _ = harness.join("m2", ["a"])
@@ -36,7 +36,7 @@ import WireProtocol
         #expect(harness.group.described(harness.context).members[0].assignment.topicPartitions.isEmpty)
     }
 
-    @Test func `a deleted group is dead, and its records are gone in Kafka's order`() {
+    @Test func `deleting a group writes tombstones in Kafka's order`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1", ["a"], pattern: "b")
         harness.tick()
@@ -50,7 +50,7 @@ import WireProtocol
         #expect(harness.group.isDeleted && harness.group.stateName == "Dead" && harness.group.nextDeadline == nil)
     }
 
-    @Test func `a record of the topics that Kafka wrote before 4 is deleted`() {
+    @Test func `a legacy partition metadata record is deleted`() {
         let harness = ConsumerHarness()
         harness.group.replay(.partitionMetadata(.init { $0.groupId = "g" }, .init()))
         _ = harness.join("m1")
@@ -67,7 +67,7 @@ import WireProtocol
             memberId, instance: nil, epoch: epoch, isTransactional: isTransactional, version: version)
     }
 
-    @Test func `who names no member may store offsets of an empty group only`() {
+    @Test func `a commit without a member id requires an empty group`() {
         let harness = ConsumerHarness()
         #expect(commit(harness, "", -1) == .granted)
         _ = harness.join("m1")
@@ -90,29 +90,29 @@ import WireProtocol
         #expect(harness.group.validateFetch("m2", epoch: 2) == .unknownMemberId)
     }
 
-    @Test func `an older epoch counts for what the member had then`() {
+    @Test func `an older epoch may commit only partitions assigned by that epoch`() {
         let harness = ConsumerHarness(topics: [("a", 1)])
         _ = harness.join("m1", ["a"])
         harness.change { ConsumerHarness.addPartition(a, 1, to: &$0) }
-        #expect(harness.beat("m1", 2).memberEpoch == 3)
+        #expect(harness.heartbeat("m1", 2).memberEpoch == 3)
         #expect(commit(harness, "m1", 2) == .perPartition(.staleMemberEpoch))
-        #expect(harness.group.mayCommit(a, 0, by: "m1", epoch: 2))
-        #expect(!harness.group.mayCommit(a, 1, by: "m1", epoch: 2))
-        #expect(!harness.group.mayCommit(a, 7, by: "m1", epoch: 2))
+        #expect(harness.group.mayCommit(a, partition: 0, by: "m1", epoch: 2))
+        #expect(!harness.group.mayCommit(a, partition: 1, by: "m1", epoch: 2))
+        #expect(!harness.group.mayCommit(a, partition: 7, by: "m1", epoch: 2))
     }
 
-    @Test func `what a member is giving up it may still commit`() {
+    @Test func `a member may commit partitions that are pending revocation`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("m1", ["a"])
         _ = harness.join("m2", ["a"])
-        _ = harness.beat("m1", 2)
+        _ = harness.heartbeat("m1", 2)
         #expect(harness.group.members["m1"]?.revoking == [a: [1: 2]])
-        #expect(harness.group.mayCommit(a, 1, by: "m1", epoch: 2))
+        #expect(harness.group.mayCommit(a, partition: 1, by: "m1", epoch: 2))
     }
 
     // MARK: Settings
 
-    @Test func `a group's own configuration counts, within the node's bounds`() {
+    @Test func `group settings apply within the broker's bounds`() {
         let harness = ConsumerHarness()
         func set(_ name: String, _ value: String) {
             harness.image.replay(
@@ -133,7 +133,7 @@ import WireProtocol
         #expect(harness.group.isEmpty)
         set("consumer.assignment.interval.ms", "1000000")
         #expect(harness.settings.forGroup("g", in: harness.image).consumer.assignmentInterval == .seconds(15))
-        harness.settings.consumer.assignmentIntervalMin = .seconds(2)
+        harness.settings.consumer.minAssignmentInterval = .seconds(2)
         set("consumer.assignment.interval.ms", "1000")
         #expect(harness.settings.forGroup("g", in: harness.image).consumer.assignmentInterval == .seconds(2))
     }
@@ -155,10 +155,10 @@ import WireProtocol
         #expect(node.warnings.isEmpty)
         let settings = GroupSettings(node)
         #expect(settings.consumer.sessionTimeout == .seconds(46) && settings.consumer.heartbeatInterval == .seconds(6))
-        #expect(settings.consumer.sizeMax == 7 && settings.consumerAssignors == ["range"])
+        #expect(settings.consumer.maxSize == 7 && settings.consumerAssignors == ["range"])
         #expect(settings.migrationPolicy == .upgrade && settings.consumer.assignmentInterval == .zero)
-        #expect(settings.consumer.assignmentIntervalMax == .seconds(7))
+        #expect(settings.consumer.maxAssignmentInterval == .seconds(7))
         #expect(
-            settings.consumer.sessionTimeoutMin == .seconds(45) && settings.consumer.sessionTimeoutMax == .seconds(60))
+            settings.consumer.minSessionTimeout == .seconds(45) && settings.consumer.maxSessionTimeout == .seconds(60))
     }
 }

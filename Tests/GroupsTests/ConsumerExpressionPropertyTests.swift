@@ -3,10 +3,9 @@ import Groups
 import Patterns
 import Testing
 
-/// Expressions by chance: those that mean something are compared with a matcher that is plainly right, the others must do
-/// no harm.
+/// Tests random regular expressions. Valid ones are compared with a reference matcher; invalid ones must not crash.
 @Suite struct ConsumerExpressionPropertyTests {
-    /// What an expression is made of. `ends` gives all places where a match that began at `start` may end.
+    /// A regex syntax tree. `ends` returns every position where a match beginning at `start` can end.
     private indirect enum Expression {
         case text(Character), any, set(ClosedRange<Character>, isNegated: Bool)
         case sequence(Expression, Expression), choice(Expression, Expression)
@@ -65,7 +64,7 @@ import Testing
     }
 
     @Test(arguments: 0..<10)
-    func `an expression matches what a plain matcher says`(seed: Int) throws {
+    func `random regexes agree with a reference matcher`(seed: Int) throws {
         var random = SeededRandom(seed: UInt64(seed))
         for _ in 0..<150 {
             let expression = Expression.random(4, &random)
@@ -80,7 +79,7 @@ import Testing
         }
     }
 
-    @Test func `what makes no sense is refused or matches something, and does no harm`() {
+    @Test func `malformed regexes never crash`() {
         var random = SeededRandom(seed: 11)
         let pieces = [
             "a", "b", ".", "*", "+", "?", "(", ")", "[", "]", "{", "}", "1", ",", "|", "^", "$", "\\", "-", ":", "?:",
@@ -101,7 +100,7 @@ import Testing
         #expect(taken > 1000)
     }
 
-    @Test func `a thousand members join, and go on, in little time`() {
+    @Test func `a thousand members join and stabilize quickly`() {
         let harness = ConsumerHarness(topics: (0..<10).map { ("t\($0)", 100) }, assignmentInterval: .seconds(1))
         let topics = (0..<10).map { "t\($0)" }
         let time = ContinuousClock().measure {
@@ -113,7 +112,7 @@ import Testing
                 harness.wait(.seconds(5))
                 for id in harness.group.members.keys.sorted() {
                     guard let member = harness.group.members[id] else { continue }
-                    _ = harness.beat(id, member.epoch, owned: member.assigned.mapValues { $0.keys.sorted() })
+                    _ = harness.heartbeat(id, member.epoch, owned: member.assigned.mapValues { $0.keys.sorted() })
                 }
             }
         }

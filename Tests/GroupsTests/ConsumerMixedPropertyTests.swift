@@ -6,17 +6,17 @@ import Groups
 import Testing
 import WireProtocol
 
-/// A group half of whose members speak the classic protocol: the same promises hold for both.
+/// Checks assignment invariants in a group that mixes classic and consumer-protocol members.
 @Suite struct ConsumerMixedPropertyTests {
     @Test(arguments: 0..<30)
-    func `members of both protocols share the partitions without ever having one twice`(seed: Int) {
-        let world = MixedWorld(seed: UInt64(seed))
+    func `no partition has two owners in a mixed-protocol group`(seed: Int) {
+        let scenario = MixedGroupScenario(seed: UInt64(seed))
         for _ in 0..<250 {
-            world.step()
-            world.check()
+            scenario.step()
+            scenario.check()
         }
-        world.settle()
-        #expect(world.harness.replayed.hasSameRecords(as: world.harness.group))
+        scenario.settle()
+        #expect(scenario.harness.replayed.hasSameRecords(as: scenario.harness.group))
     }
 }
 
@@ -30,7 +30,7 @@ private struct MixedClient {
     var syncs = false
 }
 
-private final class MixedWorld {
+private final class MixedGroupScenario {
     let harness = ConsumerHarness(topics: [("a", 5), ("b", 4)])
     var random: SeededRandom
     var clients: [MixedClient] = []
@@ -52,7 +52,7 @@ private final class MixedWorld {
             clients.append(MixedClient(id: isClassic ? "" : "m\(nextClient)", isClassic: isClassic))
         case 8..<11 where !clients.isEmpty: leave(Int.random(in: clients.indices, using: &random))
         case 11..<13 where !clients.isEmpty: clients.remove(at: Int.random(in: clients.indices, using: &random))
-        default: if let index = clients.indices.randomElement(using: &random) { act(index, losesAnswers: true) }
+        default: if let index = clients.indices.randomElement(using: &random) { act(index, dropsResponses: true) }
         }
     }
 
@@ -60,49 +60,49 @@ private final class MixedWorld {
         let client = clients.remove(at: index)
         var step = GroupResult()
         let identity = LeaveGroupRequest.MemberIdentity { $0.memberId = client.id }
-        let (_, classic) = harness.group.leaveGroup([identity], harness.context, &step)
+        let (_, classic) = harness.group.leaveGroup([identity], context: harness.context, result: &step)
         #expect(classic == nil)
         harness.records += step.records
     }
 
-    func act(_ index: Int, losesAnswers: Bool) {
-        if !clients[index].isClassic { return beat(index, losesAnswers) }
-        if clients[index].joins { return join(index, losesAnswers) }
-        if clients[index].syncs { return sync(index, losesAnswers) }
+    func act(_ index: Int, dropsResponses: Bool) {
+        if !clients[index].isClassic { return beat(index, dropsResponses) }
+        if clients[index].joins { return join(index, dropsResponses) }
+        if clients[index].syncs { return sync(index, dropsResponses) }
         var step = GroupResult()
         let request = HeartbeatRequest {
             $0.memberId = clients[index].id
             $0.generationId = clients[index].epoch
         }
-        let code = harness.group.heartbeat(request, harness.context, &step)
+        let code = harness.group.heartbeat(request, context: harness.context, result: &step)
         harness.records += step.records
         guard code != .none else { return }
         clients[index].joins = true
         if code != .rebalanceInProgress { clients[index].owned = [:] }
     }
 
-    private func beat(_ index: Int, _ losesAnswers: Bool) {
+    private func beat(_ index: Int, _ dropsResponses: Bool) {
         let client = clients[index]
-        let answer = harness.send {
+        let response = harness.send {
             $0.memberId = client.id
             $0.memberEpoch = client.epoch
             $0.rebalanceTimeoutMs = 15_000
             $0.subscribedTopicNames = ["a", "b"]
             $0.topicPartitions = ConsumerHarness.listed(client.owned)
         }
-        if losesAnswers, chance(15) { return }
-        guard answer.errorCode == .none else {
+        if dropsResponses, chance(15) { return }
+        guard response.errorCode == .none else {
             clients[index].epoch = 0
             clients[index].owned = [:]
             return
         }
-        clients[index].epoch = answer.memberEpoch
-        clients[index].owned = answer.partitions ?? client.owned
+        clients[index].epoch = response.memberEpoch
+        clients[index].owned = response.partitions ?? client.owned
     }
 
     private func name(_ topic: Uuid) -> String { topic == ConsumerHarness.id(0) ? "a" : "b" }
 
-    private func join(_ index: Int, _ losesAnswers: Bool) {
+    private func join(_ index: Int, _ dropsResponses: Bool) {
         let client = clients[index]
         let data = ConsumerProtocolSubscription {
             $0.topics = ["a", "b"]
@@ -126,9 +126,11 @@ private final class MixedWorld {
             ]
         }
         var step = GroupResult()
-        _ = harness.group.joinGroup(request, harness.client(9), ReplyToken(harness.token()), harness.context, &step)
+        _ = harness.group.joinGroup(
+            request, client: harness.client(9), token: ReplyToken(harness.token()), context: harness.context,
+            result: &step)
         harness.records += step.records
-        if losesAnswers, chance(15) { return }
+        if dropsResponses, chance(15) { return }
         guard let response = step.replies.first?.content as? JoinGroupResponse else { return }
         switch response.errorCode {
         case .none:
@@ -136,20 +138,22 @@ private final class MixedWorld {
             clients[index].joins = false
             clients[index].syncs = true
         case .memberIdRequired: clients[index].id = response.memberId
-        // Its session ended without its knowledge.
-        case .unknownMemberId: (clients[index].id, clients[index].owned) = ("", [:])
+        // The client's session has expired.
+        case .unknownMemberId:
+            clients[index].id = ""
+            clients[index].owned = [:]
         default: Issue.record("a join is refused: \(response.errorCode)")
         }
     }
 
-    private func sync(_ index: Int, _ losesAnswers: Bool) {
+    private func sync(_ index: Int, _ dropsResponses: Bool) {
         var step = GroupResult()
         let request = SyncGroupRequest {
             $0.memberId = clients[index].id
             $0.generationId = clients[index].epoch
         }
-        harness.group.syncGroup(request, ReplyToken(harness.token()), harness.context, &step)
-        if losesAnswers, chance(15) { return }
+        harness.group.syncGroup(request, token: ReplyToken(harness.token()), context: harness.context, result: &step)
+        if dropsResponses, chance(15) { return }
         guard let response = step.replies.first?.content as? SyncGroupResponse else { return }
         clients[index].syncs = false
         guard response.errorCode == .none,
@@ -165,7 +169,7 @@ private final class MixedWorld {
         }
         let before = clients[index].owned
         clients[index].owned = Dictionary(owned) { first, _ in first }
-        // A cooperative member that gave something up joins again.
+        // A cooperative member rejoins after revoking partitions.
         let keepsAll = before.allSatisfy { Set($0.value).isSubset(of: clients[index].owned[$0.key] ?? []) }
         if !keepsAll { clients[index].joins = true }
     }
@@ -192,7 +196,7 @@ private final class MixedWorld {
     func settle() {
         for _ in 0..<70 {
             harness.wait(.seconds(1))
-            for index in clients.indices { act(index, losesAnswers: false) }
+            for index in clients.indices { act(index, dropsResponses: false) }
             check()
         }
         let group = harness.group

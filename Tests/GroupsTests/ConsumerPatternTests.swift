@@ -4,7 +4,7 @@ import Groups
 import Testing
 import WireProtocol
 
-/// Members that subscribe by an expression.
+/// Tests regex subscriptions.
 @Suite struct ConsumerPatternTests {
     private let a = ConsumerHarness.id(0)
     private let b = ConsumerHarness.id(1)
@@ -13,7 +13,7 @@ import WireProtocol
         harness.group.patterns.mapValues(\.topics)
     }
 
-    @Test func `an expression is matched after the answer, and the member gets its topics with the next`() {
+    @Test func `a regex is resolved asynchronously and assigned on the next heartbeat`() {
         let harness = ConsumerHarness()
         let answer = harness.join("m1", [], pattern: "a|c")
         // As Kafka: the first epoch is one without partitions.
@@ -25,17 +25,17 @@ import WireProtocol
         #expect(harness.records.map(\.brief) == ["pattern a|c", "epoch 2"])
         #expect(patterns(harness) == ["a|c": ["a"]])
         #expect(harness.group.isSubscribed(to: "a") && !harness.group.isSubscribed(to: "b"))
-        let next = harness.beat("m1", 1)
+        let next = harness.heartbeat("m1", 1)
         #expect(next.memberEpoch == 2 && next.partitions == [a: [0, 1, 2]])
     }
 
-    @Test func `an empty expression means none`() {
+    @Test func `an empty regex means no regex subscription`() {
         let harness = ConsumerHarness()
         #expect(harness.join("m1", ["a"], pattern: "").partitions == [a: [0, 1, 2]])
         #expect(harness.group.nextDeadline != Instant(nanoseconds: .min))
     }
 
-    @Test func `an expression that cannot be read is refused, and the member is not taken`() {
+    @Test func `a join with an invalid regex is rejected`() {
         let harness = ConsumerHarness()
         let answer = harness.join("m1", [], pattern: "a(?=b)")
         #expect(answer.errorCode == .invalidRegularExpression)
@@ -47,84 +47,84 @@ import WireProtocol
         #expect(harness.group.isEmpty)
     }
 
-    @Test func `topics by name and by expression add up`() {
+    @Test func `name and regex subscriptions are combined`() {
         let harness = ConsumerHarness()
         #expect(harness.join("m1", ["b"], pattern: "a").partitions == [b: [0, 1, 2]])
         harness.tick()
-        #expect(harness.beat("m1", 2).partitions == [a: [0, 1, 2], b: [0, 1, 2]])
+        #expect(harness.heartbeat("m1", 2).partitions == [a: [0, 1, 2], b: [0, 1, 2]])
     }
 
     @Test func `a new topic is matched, but not within ten seconds of the last time`() {
         let harness = ConsumerHarness(topics: [("a", 1)])
         _ = harness.join("m1", [], pattern: ".*")
         harness.wait(.seconds(1))
-        _ = harness.beat("m1", 1)
+        _ = harness.heartbeat("m1", 1)
         harness.change { ConsumerHarness.add(b, "b", 1, to: &$0) }
-        _ = harness.beat("m1", 2)
+        _ = harness.heartbeat("m1", 2)
         harness.wait(.seconds(5))
         #expect(patterns(harness) == [".*": ["a"]])
         harness.wait(.seconds(5))
-        _ = harness.beat("m1", 2)
+        _ = harness.heartbeat("m1", 2)
         harness.wait(.seconds(1))
         #expect(patterns(harness) == [".*": ["a", "b"]])
-        #expect(harness.beat("m1", 2).partitions == [a: [0], b: [0]])
+        #expect(harness.heartbeat("m1", 2).partitions == [a: [0], b: [0]])
     }
 
-    @Test func `expressions are matched anew now and then`() {
+    @Test func `regexes are refreshed periodically`() {
         let harness = ConsumerHarness()
         harness.settings.regexRefreshInterval = .seconds(60)
         _ = harness.join("m1", [], pattern: "a")
         harness.wait(.seconds(1))
-        _ = harness.beat("m1", 1)
+        _ = harness.heartbeat("m1", 1)
         harness.records = []
         for _ in 0..<70 {
             harness.wait(.seconds(1))
-            _ = harness.beat("m1", 2)
+            _ = harness.heartbeat("m1", 2)
         }
         #expect(harness.records.map(\.brief) == ["pattern a"])
         #expect(harness.group.epoch == 2)
     }
 
-    @Test func `an expression that others have already needs no matching`() {
+    @Test func `an already resolved regex is reused`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("m1", [], pattern: "a")
         harness.wait(.seconds(1))
-        _ = harness.beat("m1", 1)
+        _ = harness.heartbeat("m1", 1)
         harness.records = []
         let second = harness.join("m2", [], pattern: "a")
         #expect(second.memberEpoch == 3)
         #expect(harness.records.map(\.brief).contains("epoch 3"))
     }
 
-    @Test func `an expression goes with its last member`() {
+    @Test func `a regex is removed with its last subscriber`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1", [], pattern: "a")
         _ = harness.join("m2", [], pattern: "a")
         harness.wait(.seconds(1))
-        _ = harness.beat("m1", -1)
+        _ = harness.heartbeat("m1", -1)
         #expect(patterns(harness) == ["a": ["a"]])
         harness.records = []
-        _ = harness.beat("m2", -1)
+        _ = harness.heartbeat("m2", -1)
         #expect(harness.records.map(\.brief).prefix(4) == ["-current m2", "-target m2", "-member m2", "-pattern a"])
         #expect(!harness.group.isSubscribed(to: "a"))
     }
 
-    @Test func `a member that takes another expression leaves the old one`() {
+    @Test func `a new regex replaces the member's previous regex`() {
         let harness = ConsumerHarness()
         _ = harness.join("m1", [], pattern: "a")
         harness.wait(.seconds(20))
-        _ = harness.beat("m1", 1)
+        _ = harness.heartbeat("m1", 1)
         harness.records = []
         let answer = harness.send {
             $0.memberId = "m1"
             $0.memberEpoch = 2
             $0.subscribedTopicRegex = "b"
         }
-        // What it had is taken back at once; what it shall have is not known yet.
+        // The old partitions are revoked immediately, before the new regex is resolved.
         #expect(answer.memberEpoch == 2 && answer.partitions == [:])
         #expect(harness.records.map(\.brief) == ["member m1", "-pattern a", "current m1 2"])
         harness.tick()
-        #expect(harness.beat("m1", 2, owned: [:]).partitions == [b: [0, 1, 2]])
+        #expect(harness.heartbeat("m1", 2, owned: [:]).partitions == [b: [0, 1, 2]])
     }
 
     @Test func `internal topics are matched like others`() {
@@ -142,7 +142,7 @@ import WireProtocol
         // The first expression was asked for alone; the others come with the next heartbeat after ten seconds.
         harness.wait(.seconds(11))
         #expect(harness.records.count { $0.brief.hasPrefix("pattern") } == 1)
-        _ = harness.beat("m0", 1)
+        _ = harness.heartbeat("m0", 1)
         harness.records = []
         var ticks = 0
         while harness.records.isEmpty, harness.group.nextDeadline.map({ $0 <= harness.now }) == true {
@@ -157,9 +157,11 @@ import WireProtocol
 
     @Test func `expressions that take long to compile take a tick each, also without topics`() {
         let harness = ConsumerHarness(topics: [])
-        for member in 0..<5 { _ = harness.join("m\(member)", [], pattern: String(repeating: "a?", count: 1990) + "\(member)") }
+        for member in 0..<5 {
+            _ = harness.join("m\(member)", [], pattern: String(repeating: "a?", count: 1990) + "\(member)")
+        }
         harness.wait(.seconds(11))
-        _ = harness.beat("m0", 1)
+        _ = harness.heartbeat("m0", 1)
         harness.records = []
         var ticks = 0
         while harness.records.isEmpty, harness.group.nextDeadline.map({ $0 <= harness.now }) == true {

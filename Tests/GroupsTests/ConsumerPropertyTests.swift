@@ -6,22 +6,23 @@ import Records
 import Testing
 import WireProtocol
 
-/// A group with many members on a bad day: they join, leave, stall and die, answers get lost, requests come twice,
-/// topics change. After each step the rules of the protocol are checked; when the faults stop, the group settles.
+/// Injects faults into a consumer group: members join, leave, stall and crash, responses are lost, requests are
+/// duplicated and topics change. Invariants are checked after each step, and the group must stabilize once the faults
+/// stop.
 @Suite struct ConsumerPropertyTests {
     @Test(arguments: 0..<40)
     func `no partition ever has two owners, and the group settles`(seed: Int) throws {
-        let world = World(seed: UInt64(seed))
+        let scenario = ConsumerGroupScenario(seed: UInt64(seed))
         for _ in 0..<300 {
-            world.step()
-            world.check()
+            scenario.step()
+            scenario.check()
         }
-        world.settle()
-        world.checkReplay()
+        scenario.settle()
+        scenario.checkReplay()
     }
 }
 
-/// A client as it sees itself.
+/// A member's client-side state.
 private struct Client {
     var id: String
     var instance: String?
@@ -30,14 +31,14 @@ private struct Client {
     var pattern: String?
     var epoch: Int32 = 0
     var owned: TopicAssignment = [:]
-    /// What it still reads though it was told to stop.
+    /// Revoked partitions that the client is still consuming.
     var stalled: TopicAssignment = [:]
-    /// It has to say everything: it joins, its subscription changed, or it got no answer.
+    /// Whether a full heartbeat is needed: on join, after a subscription change or after a lost response.
     var tellsAll = true
     var isDead = false
 }
 
-private final class World {
+private final class ConsumerGroupScenario {
     let harness: ConsumerHarness
     var random: SeededRandom
     var clients: [Client] = []
@@ -63,21 +64,21 @@ private final class World {
         switch Int.random(in: 0..<100, using: &random) {
         case 0..<8 where clients.count < 9: clients.append(newClient())
         case 8..<11: leave()
-        case 11..<13: if let index = someone() { clients[index].isDead = true }
+        case 11..<13: if let index = randomLiveClient() { clients[index].isDead = true }
         case 13..<16: changeTopics()
         case 16..<20:
-            if let index = someone() {
+            if let index = randomLiveClient() {
                 clients[index].topics = subscription()
                 clients[index].tellsAll = true
             }
-        case 20..<22: leaveForAWhile()
+        case 20..<22: leaveTemporarily()
         case 22..<24: harness.wait(.seconds(20))
         case 24 where hasRacks: harness.change { ConsumerHarness.place([rack(), rack()], in: &$0) }
-        default: if let index = someone() { beat(index, isFaulty: true) }
+        default: if let index = randomLiveClient() { heartbeat(index, isFaulty: true) }
         }
     }
 
-    func someone() -> Int? { clients.indices.filter { !clients[$0].isDead }.randomElement(using: &random) }
+    func randomLiveClient() -> Int? { clients.indices.filter { !clients[$0].isDead }.randomElement(using: &random) }
 
     func subscription() -> [String] {
         let chosen = names.filter { _ in chance(70) }
@@ -100,16 +101,16 @@ private final class World {
 
     // MARK: Clients
 
-    func beat(_ index: Int, isFaulty: Bool) {
+    func heartbeat(_ index: Int, isFaulty: Bool) {
         let client = clients[index]
         let isDoubled = isFaulty && chance(5)
-        var answer = send(client)
-        if isDoubled { answer = send(client) }
+        var response = send(client)
+        if isDoubled { response = send(client) }
         if isFaulty, chance(15) {
             clients[index].tellsAll = true
             return
         }
-        take(answer, index, isFaulty: isFaulty)
+        handle(response, index, isFaulty: isFaulty)
     }
 
     private func send(_ client: Client) -> ConsumerGroupHeartbeatResponse {
@@ -130,21 +131,21 @@ private final class World {
         }
     }
 
-    private func take(_ answer: ConsumerGroupHeartbeatResponse, _ index: Int, isFaulty: Bool) {
-        guard answer.errorCode == .none else {
-            // Whatever it is: gives up everything and joins anew.
+    private func handle(_ response: ConsumerGroupHeartbeatResponse, _ index: Int, isFaulty: Bool) {
+        guard response.errorCode == .none else {
+            // On any error, release all partitions and rejoin.
             clients[index].epoch = 0
             clients[index].owned = [:]
             clients[index].stalled = [:]
             clients[index].tellsAll = true
-            if answer.errorCode == .unreleasedInstanceId || answer.errorCode == .fencedInstanceId {
+            if response.errorCode == .unreleasedInstanceId || response.errorCode == .fencedInstanceId {
                 clients[index].isDead = true
             }
             return
         }
-        clients[index].epoch = answer.memberEpoch
+        clients[index].epoch = response.memberEpoch
         clients[index].tellsAll = false
-        guard let given = answer.partitions else {
+        guard let given = response.partitions else {
             if !isFaulty || chance(50) { clients[index].stalled = [:] }
             return
         }
@@ -152,7 +153,7 @@ private final class World {
         clients[index].owned = given
         clients[index].stalled = [:]
         guard isFaulty, chance(30) else { return }
-        // Takes its time to stop.
+        // Simulate a slow revocation.
         for (topic, partitions) in held {
             let rest = partitions.filter { !(given[topic] ?? []).contains($0) }
             if !rest.isEmpty { clients[index].stalled[topic] = rest }
@@ -160,15 +161,17 @@ private final class World {
     }
 
     private func leave() {
-        guard let index = someone(), clients[index].epoch > 0 else { return }
+        guard let index = randomLiveClient(), clients[index].epoch > 0 else { return }
         let client = clients.remove(at: index)
-        _ = harness.beat(client.id, -1, instance: client.instance)
+        _ = harness.heartbeat(client.id, -1, instance: client.instance)
     }
 
-    private func leaveForAWhile() {
-        guard let index = someone(), let instance = clients[index].instance, clients[index].epoch > 0 else { return }
-        let answer = harness.beat(clients[index].id, -2, instance: instance)
-        guard answer.errorCode == .none else { return }
+    private func leaveTemporarily() {
+        guard let index = randomLiveClient(), let instance = clients[index].instance, clients[index].epoch > 0 else {
+            return
+        }
+        let response = harness.heartbeat(clients[index].id, -2, instance: instance)
+        guard response.errorCode == .none else { return }
         nextClient += 1
         var client = Client(id: "m\(nextClient)", instance: instance, topics: clients[index].topics)
         client.pattern = clients[index].pattern
@@ -196,7 +199,7 @@ private final class World {
         }
     }
 
-    // MARK: What must hold
+    // MARK: Invariants
 
     func check() {
         let group = harness.group
@@ -211,7 +214,7 @@ private final class World {
                 }
             }
         }
-        // What a client holds, the group knows as its own.
+        // The group must list a client as the owner of every partition that the client holds.
         for client in clients where group.members[client.id] != nil && client.epoch > 0 {
             for held in [client.owned, client.stalled] {
                 for (topic, partitions) in held {
@@ -230,7 +233,10 @@ private final class World {
             #expect(member.epoch >= max(epochs.members[id] ?? 0, 0))
             #expect(member.epoch <= group.epoch)
         }
-        epochs = (group.epoch, group.targetEpoch, Dictionary(uniqueKeysWithValues: group.members.map { ($0.key, $0.value.epoch) }))
+        epochs = (
+            group.epoch, group.targetEpoch,
+            Dictionary(uniqueKeysWithValues: group.members.map { ($0.key, $0.value.epoch) })
+        )
     }
 
     private func checkCommits() {
@@ -244,23 +250,23 @@ private final class World {
             #expect(validate(member.epoch - 1) == .perPartition(.staleMemberEpoch))
             for (topic, partitions) in member.assigned {
                 for (partition, given) in partitions {
-                    #expect(!group.mayCommit(topic, partition, by: member.id, epoch: given - 1))
-                    #expect(group.mayCommit(topic, partition, by: member.id, epoch: given))
+                    #expect(!group.mayCommit(topic, partition: partition, by: member.id, epoch: given - 1))
+                    #expect(group.mayCommit(topic, partition: partition, by: member.id, epoch: given))
                     for other in group.members.keys where other != member.id {
-                        #expect(!group.mayCommit(topic, partition, by: other, epoch: given))
+                        #expect(!group.mayCommit(topic, partition: partition, by: other, epoch: given))
                     }
                 }
             }
         }
     }
 
-    /// The faults are over: all who live send heartbeats, until those who do not have been removed.
+    /// Sends heartbeats from live clients, without faults, until the dead clients have been removed.
     func settle() {
         clients.removeAll { $0.isDead }
         if clients.isEmpty { clients.append(newClient()) }
         for _ in 0..<80 {
             harness.wait(.seconds(1))
-            for index in clients.indices { beat(index, isFaulty: false) }
+            for index in clients.indices { heartbeat(index, isFaulty: false) }
             check()
             clients.removeAll { $0.isDead }
         }

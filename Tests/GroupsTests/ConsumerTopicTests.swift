@@ -5,7 +5,7 @@ import Patterns
 import Testing
 import WireProtocol
 
-/// What a group reads: expressions, and the hash of topics.
+/// Tests subscription regexes and the topic metadata hash.
 @Suite struct ConsumerTopicTests {
     private func matches(_ pattern: String, _ topic: String) throws -> Bool { try NamePattern(pattern).matches(topic) }
 
@@ -32,7 +32,7 @@ import WireProtocol
         ("\\bfoo\\b", "foo", true), ("\\Afoo\\z", "foo", true), ("a_b", "a_b", true), ("a\\-b", "a-b", true),
         ("(a|ab)(c|bcd)(d*)", "abcd", true), ("a#b", "a#b", true), ("(?:a b)", "a b", true),
     ])
-    func `an expression means what RE2 means by it`(pattern: String, topic: String, expected: Bool) throws {
+    func `regexes follow RE2 semantics`(pattern: String, topic: String, expected: Bool) throws {
         #expect(try matches(pattern, topic) == expected)
     }
 
@@ -43,11 +43,11 @@ import WireProtocol
         "+a", "|*", "a{1001}", "a{2,1}", "\\", "[[:nope:]]", "[[:<:]]", "(?x)a", "(?^i)a", "(?i", "(?-)a", "(?P<>a)",
         "(?P<a", "a**", "\\x", "\\xg0", "\\x{110000}", "\\p{", "\\p{Nope}", "[\\b]", "[a-\\d]", "(?(1)a)",
     ])
-    func `what RE2 refuses is refused`(pattern: String) {
+    func `rejects regexes that RE2 rejects`(pattern: String) {
         #expect(throws: NamePatternProblem.self) { _ = try NamePattern(pattern) }
     }
 
-    @Test func `an expression made to take for ever ends soon`() throws {
+    @Test func `a pathological regex finishes quickly`() throws {
         let name = String(repeating: "a", count: 249)
         #expect(try matches("(a+)+", name))
         #expect(try !matches("(a+)+b", name))
@@ -55,7 +55,7 @@ import WireProtocol
         #expect(try !matches("(.*)(.*)(.*)(.*)(.*)[^a]", name))
     }
 
-    @Test func `a list of long names is an expression, and its steps are bounded by its size`() throws {
+    @Test func `an alternation of long names matches in steps bounded by its size`() throws {
         let names = (0..<500).map { "shop-\($0)-" + String(repeating: "x", count: 30) }
         let list = try NamePattern(names.joined(separator: "|"))
         #expect(names.allSatisfy(list.matches) && !list.matches("shop-0-"))
@@ -63,8 +63,10 @@ import WireProtocol
         #expect(optional.steps(for: "abc") > 2600 && optional.steps(for: "abcdefg") == 2 * optional.steps(for: "abc"))
     }
 
-    @Test(arguments: [("\\PL", 40), ("a?", 2000), ("x{0,1000}", 1), ("[(]{36}", 500), ("(|a){100}", 18), ("(a?[(])(?i){100}", 18)])
-    func `an expression that would take long to compile is refused`(part: String, countMax: Int) {
+    @Test(arguments: [
+        ("\\PL", 40), ("a?", 2000), ("x{0,1000}", 1), ("[(]{36}", 500), ("(|a){100}", 18), ("(a?[(])(?i){100}", 18),
+    ])
+    func `an expression that would take long to compile is refused`(part: String, maxCount: Int) {
         func reason(_ count: Int) -> String? {
             do throws(NamePatternProblem) {
                 _ = try NamePattern(String(repeating: part, count: count))
@@ -74,7 +76,7 @@ import WireProtocol
             }
         }
         let heavy = "expression has too many repetitions, alternatives or Unicode classes"
-        #expect(reason(1) == nil && reason(countMax) != heavy && reason(countMax + 1) == heavy)
+        #expect(reason(1) == nil && reason(maxCount) != heavy && reason(maxCount + 1) == heavy)
     }
 
     @Test func `an expression that is too large is refused`() {
@@ -85,7 +87,7 @@ import WireProtocol
         #expect(throws: NamePatternProblem.self) { _ = try NamePattern(String(repeating: "(", count: 20_000)) }
     }
 
-    @Test func `hashes of the sanity check of xxHash are met`() {
+    @Test func `xxHash matches the reference test vectors`() {
         // The generator and the sums are those of the reference's own test.
         var byte: UInt64 = 2_654_435_761
         var buffer: [UInt8] = []
@@ -129,7 +131,7 @@ import WireProtocol
         #expect(Set(images.map { SubscriptionHash.of(["t"], in: $0) }).count == 4)
     }
 
-    @Test func `a broker or a member in another rack makes a new target`() {
+    @Test func `a rack change of a broker or member triggers a new target assignment`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         let topic = ConsumerHarness.id(0)
         func beat(_ member: String, _ epoch: Int32, rack: String?) {

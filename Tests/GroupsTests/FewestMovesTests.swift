@@ -1,32 +1,35 @@
-// Balance first, then the fewest moves: held against every assignment that there is.
+// Checks against an exhaustive search that assignments optimize balance first and partition moves second.
 
 import Basics
 import Groups
 import Testing
 
 @Suite struct FewestMovesTests {
-    /// The best that can be had: the sum of the squares of all loads, and how many partitions leave a member that still reads them.
+    /// The optimal cost: the sum of squared loads, and the number of partitions moved away from a member that still
+    /// subscribes.
     private struct Cost: Comparable {
         var imbalance: Int
         var moves: Int
 
-        static func < (left: Cost, right: Cost) -> Bool { (left.imbalance, left.moves) < (right.imbalance, right.moves) }
+        static func < (left: Cost, right: Cost) -> Bool {
+            (left.imbalance, left.moves) < (right.imbalance, right.moves)
+        }
     }
 
-    private static func cost(_ problem: AssignmentProblem, _ answer: [TopicAssignment]) -> Cost {
+    private static func cost(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> Cost {
         var moves = 0
         for (position, member) in problem.members.enumerated() {
             let read = Set(member.topics.map { problem.topics[$0].id })
             for (topic, partitions) in member.current where read.contains(topic) {
-                moves += Set(partitions).subtracting(answer[position][topic] ?? []).count
+                moves += Set(partitions).subtracting(result[position][topic] ?? []).count
             }
         }
-        return Cost(imbalance: answer.reduce(0) { $0 + load($1) * load($1) }, moves: moves)
+        return Cost(imbalance: result.reduce(0) { $0 + load($1) * load($1) }, moves: moves)
     }
 
     private static func load(_ assignment: TopicAssignment) -> Int { ConsumerAssignorTests.load(assignment) }
 
-    /// Tries everything.
+    /// Searches all assignments.
     private static func best(_ problem: AssignmentProblem) -> Cost {
         var partitions: [(readers: [Int], home: Int?)] = []
         for (topic, entry) in problem.topics.enumerated() {
@@ -41,7 +44,8 @@ import Testing
         var best = Cost(imbalance: .max, moves: .max)
         func search(_ index: Int, _ moves: Int) {
             guard index < partitions.count else {
-                return best = min(best, Cost(imbalance: loads.reduce(0) { $0 + $1 * $1 }, moves: moves))
+                best = min(best, Cost(imbalance: loads.reduce(0) { $0 + $1 * $1 }, moves: moves))
+                return
             }
             let (readers, home) = partitions[index]
             for reader in readers {
@@ -56,25 +60,28 @@ import Testing
 
     private static func problem(_ random: inout SeededRandom, isHomogeneous: Bool) -> AssignmentProblem {
         let topics = (0..<Int.random(in: 1...2, using: &random)).map {
-            AssignmentProblem.Topic(id: Uuid(high: 7, low: UInt64($0)), partitionCount: Int.random(in: 0...3, using: &random))
+            AssignmentProblem.Topic(
+                id: Uuid(high: 7, low: UInt64($0)), partitionCount: Int.random(in: 0...3, using: &random))
         }
         let members = (0..<Int.random(in: 1...3, using: &random)).map { index in
             AssignmentProblem.Member(
                 id: "m\(index)", instanceId: nil,
-                topics: topics.indices.filter { _ in isHomogeneous || Int.random(in: 0..<3, using: &random) > 0 }, current: [:])
+                topics: topics.indices.filter { _ in isHomogeneous || Int.random(in: 0..<3, using: &random) > 0 },
+                current: [:])
         }
         return AssignmentProblem(topics: topics, members: members)
     }
 
-    /// The question after a member has come, at any place among the others, or gone, or reads other topics.
+    /// Returns the problem after a member joins at any position, leaves or changes its subscription.
     private static func changed(
-        _ problem: AssignmentProblem, _ answer: [TopicAssignment], _ random: inout SeededRandom, isHomogeneous: Bool
+        _ problem: AssignmentProblem, _ result: [TopicAssignment], _ random: inout SeededRandom, isHomogeneous: Bool
     ) -> AssignmentProblem {
         var members = problem.members
-        for index in members.indices { members[index].current = answer[index] }
+        for index in members.indices { members[index].current = result[index] }
         switch Int.random(in: 0..<3, using: &random) {
         case 0:
-            let topics = isHomogeneous ? members[0].topics : problem.topics.indices.filter { _ in Bool.random(using: &random) }
+            let topics =
+                isHomogeneous ? members[0].topics : problem.topics.indices.filter { _ in Bool.random(using: &random) }
             members.insert(
                 AssignmentProblem.Member(id: "new", instanceId: nil, topics: topics, current: [:]),
                 at: Int.random(in: 0...members.count, using: &random))
@@ -88,16 +95,17 @@ import Testing
     }
 
     @Test(arguments: [true, false])
-    func `no assignment is more even, and of the even ones none moves less`(isHomogeneous: Bool) {
+    func `assignments are optimally balanced with the fewest moves`(isHomogeneous: Bool) {
         var random = SeededRandom(seed: isHomogeneous ? 21 : 22)
         for round in 0..<150 {
             var problem = Self.problem(&random, isHomogeneous: isHomogeneous)
-            var answer = ServerAssignor.uniform.assign(problem)
+            var result = ServerAssignor.uniform.assign(problem)
             for _ in 0..<3 where problem.members.count < 4 {
-                problem = Self.changed(problem, answer, &random, isHomogeneous: isHomogeneous)
-                answer = ServerAssignor.uniform.assign(problem)
-                #expect(ConsumerAssignorTests.faults(problem, answer) == [])
-                let (found, best) = (Self.cost(problem, answer), Self.best(problem))
+                problem = Self.changed(problem, result, &random, isHomogeneous: isHomogeneous)
+                result = ServerAssignor.uniform.assign(problem)
+                #expect(ConsumerAssignorTests.violations(problem, result) == [])
+                let found = Self.cost(problem, result)
+                let best = Self.best(problem)
                 #expect(found == best, "round \(round)")
             }
         }

@@ -16,7 +16,7 @@ import WireProtocol
     }
 
     private func exchanges() throws -> [Exchange] {
-        let wire = try Recorded.folder.appendingPathComponent("wire")
+        let wire = try Recorded.directory.appendingPathComponent("wire")
         let names = try FileManager.default.contentsOfDirectory(atPath: wire.path).sorted()
         return try names.filter { $0.hasPrefix("68-") && $0.contains("-req-") }.map { name in
             let version: Int16 = name.contains("-v0-") ? 0 : 1
@@ -37,13 +37,13 @@ import WireProtocol
         }
     }
 
-    @Test func `a request is objected to where Kafka did, in its words`() throws {
+    @Test func `request validation matches Kafka's errors and messages`() throws {
         let exchanges = try exchanges()
         #expect(exchanges.count == 10)
-        // Who may not use the group learns nothing else.
+        // An authorization failure hides all other errors.
         for exchange in exchanges where exchange.response.errorCode != .groupAuthorizationFailed {
             let objection = ConsumerGroup.requestError(
-                for: exchange.request, version: exchange.version, GroupSettings())
+                for: exchange.request, version: exchange.version, settings: GroupSettings())
             let isObjection = [.invalidRequest, .unsupportedAssignor].contains(exchange.response.errorCode)
             #expect(objection?.code == (isObjection ? exchange.response.errorCode : nil))
             if isObjection { #expect(objection?.message == exchange.response.errorMessage) }
@@ -56,7 +56,9 @@ import WireProtocol
             var step = GroupResult()
             let client = GroupClient(id: "c", host: "/h", version: exchange.version, newMemberId: .zero)
             let harness = ConsumerHarness()
-            _ = group.heartbeat(exchange.request, client, ReplyToken(RequestNumber(1)), harness.context, &step)
+            _ = group.heartbeat(
+                exchange.request, client: client, token: ReplyToken(RequestNumber(1)), context: harness.context,
+                result: &step)
             guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
                 Issue.record("no answer")
                 continue

@@ -1,4 +1,4 @@
-// Groups of both kinds in one coordinator: what becomes of a group, and what its members and offsets see of it.
+// Tests classic and consumer groups in one coordinator, and how a change of group type affects members and offsets.
 
 import Basics
 import Coordination
@@ -20,73 +20,78 @@ extension TestCoordinator {
             }
         }
         let token = token()
-        take(core.consumerGroupHeartbeat(request, client(1), ReplyToken(token), moment))
+        apply(core.consumerGroupHeartbeat(request, client: client(1), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? ConsumerGroupHeartbeatResponse else { return nil }
         return response
     }
 
     fileprivate func listed() -> [String] {
         let token = token()
-        take(core.listGroups(ListGroupsRequest(), ReplyToken(token), moment))
+        apply(core.listGroups(ListGroupsRequest(), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? ListGroupsResponse else { return [] }
         return response.groups.map { "\($0.groupId) \($0.groupType) \($0.groupState)" }
     }
 
     fileprivate func delete(_ group: String = "g") -> ErrorCode {
         let token = token()
-        take(core.deleteGroup(group, ReplyToken(token), moment))
-        guard case .finished(let code) = replies[token.number] as? GroupDeletion else { return TestCoordinator.unanswered }
+        apply(core.deleteGroup(group, token: ReplyToken(token), moment: moment))
+        guard case .finished(let code) = replies[token.number] as? GroupDeletion else {
+            return TestCoordinator.unanswered
+        }
         return code
     }
 }
 
 @Suite struct GroupKindTests {
-    @Test func `a member of the consumer protocol makes a group, which is read back`() throws {
+    @Test func `a consumer-protocol join creates a group that survives a reload`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.beat("m", 0)?.memberEpoch == 2)
         #expect(coordinator.listed() == ["g consumer Stable"])
         #expect(coordinator.describe()?.errorMessage == "Group g is not a classic group.")
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         let other = coordinator.reloaded()
-        #expect(other.listed() == coordinator.listed() && other.fetch() == "5" && other.beat("m", 2)?.errorCode == ErrorCode.none)
-        other.pass(.seconds(46))
+        #expect(
+            other.listed() == coordinator.listed() && other.fetch() == "5"
+                && other.beat("m", 2)?.errorCode == ErrorCode.none)
+        other.advance(.seconds(46))
         #expect(other.listed() == ["g consumer Empty"])
     }
 
-    @Test func `one who names a member and no epoch commits nothing for it`() throws {
+    @Test func `a commit with a member id but no epoch is rejected`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.beat("m", 0)?.memberEpoch == 2)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
         for epoch in [Int32(-1), -2, .min, 0] {
-            // What the member has, and what it has not.
+            // Covers both assigned and unassigned partitions.
             #expect(coordinator.commit(1, member: "m", generation: epoch) == .staleMemberEpoch)
             #expect(coordinator.commit(1, topic: "u", member: "m", generation: epoch) == .staleMemberEpoch)
         }
         #expect(coordinator.fetch() == "5")
     }
 
-    @Test func `what is refused leaves no group behind`() throws {
+    @Test func `a rejected request creates no group`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.beat("m", 3)?.errorCode == .groupIdNotFound)
         #expect(coordinator.beat("", 0)?.errorCode == .invalidRequest)
         #expect(coordinator.listed() == [] && coordinator.log.isEmpty)
     }
 
-    @Test func `offsets of a consumer group are its members' business`() throws {
+    @Test func `consumer group offset requests are validated against membership`() throws {
         let coordinator = TestCoordinator()
         _ = coordinator.beat("m", 0)
         #expect(coordinator.commit(5) == .unknownMemberId)
         #expect(coordinator.commit(5, member: "m", generation: 7) == .staleMemberEpoch)
         #expect(coordinator.commit(5, member: "m", generation: 2, version: 8) == .unsupportedVersion)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
-        #expect(coordinator.deleteOffset("t")?.part == .groupSubscribedToTopic && coordinator.delete() == .nonEmptyGroup)
+        #expect(
+            coordinator.deleteOffset("t")?.part == .groupSubscribedToTopic && coordinator.delete() == .nonEmptyGroup)
         #expect(coordinator.beat("m", -1)?.errorCode == ErrorCode.none)
         #expect(coordinator.fetch() == "5" && coordinator.commit(6) == .none)
         #expect(coordinator.delete() == .none && coordinator.listed() == [] && coordinator.fetch() == "-1")
         #expect(coordinator.reloaded().listed() == [])
     }
 
-    @Test func `an empty group becomes one of the kind that joins, and keeps its offsets`() throws {
+    @Test func `an empty group adopts the joining member's type and keeps its offsets`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(5) == .none)
         #expect(coordinator.beat("m", 0)?.errorCode == ErrorCode.none)
@@ -98,7 +103,7 @@ extension TestCoordinator {
         #expect(other.listed() == ["g classic Stable"] && other.fetch() == "5" && other.heartbeat(one, 1) == .none)
     }
 
-    @Test func `a group with members changes its kind, and who waits is told to join anew`() throws {
+    @Test func `converting a non-empty group tells waiting members to rejoin`() throws {
         let coordinator = TestCoordinator()
         let one = coordinator.stable()
         _ = coordinator.sync(one, 1, [one: "all"])
@@ -106,19 +111,20 @@ extension TestCoordinator {
         let upgraded = coordinator.beat("m", 0)
         // The assignment of the classic member is no consumer's.
         #expect(upgraded?.errorCode == .groupIdNotFound)
-        #expect(coordinator.joined(waiting.number) == nil && coordinator.listed() == ["g classic PreparingRebalance"])
+        #expect(
+            coordinator.joinResponse(waiting.number) == nil && coordinator.listed() == ["g classic PreparingRebalance"])
     }
 
-    @Test func `offsets of an empty consumer group go with their age, and the group with them`() throws {
+    @Test func `an empty consumer group is deleted when its offsets expire`() throws {
         let coordinator = TestCoordinator {
             $0.offsetsRetention = .seconds(3600)
             $0.offsetsRetentionCheckInterval = .seconds(600)
         }
         _ = coordinator.beat("m", 0)
         #expect(coordinator.commit(5, member: "m", generation: 2) == .none)
-        coordinator.pass(.seconds(1800))
+        coordinator.advance(.seconds(1800))
         #expect(coordinator.listed() == ["g consumer Empty"])
-        coordinator.pass(.seconds(3600))
+        coordinator.advance(.seconds(3600))
         #expect(coordinator.listed() == [])
     }
 

@@ -1,4 +1,4 @@
-// Operating groups: what the coordinator remembers of them, pauses, and offsets that are set while nobody has anything.
+// Tests group event history, pausing, and offset resets while no member owns partitions.
 
 import Basics
 import Bytes
@@ -11,7 +11,7 @@ import WireProtocol
 extension TestCoordinator {
     fileprivate func explained(_ group: String = "g") -> GroupExplanation? {
         let token = token()
-        take(core.explain(group, ReplyToken(token), moment))
+        apply(core.explain(group, token: ReplyToken(token), moment: moment))
         guard let explanation = replies[token.number] as? GroupExplanation else { return nil }
         return explanation
     }
@@ -28,7 +28,7 @@ extension TestCoordinator {
             $0.value = until.map { "\($0)" }
         }
         image.replay(.config(record), at: image.endOffset)
-        take(core.applyImage(image, moment))
+        apply(core.applyImage(image, moment: moment))
     }
 
     /// A SyncGroup by which the leader gives `member` this assignment.
@@ -45,7 +45,7 @@ extension TestCoordinator {
             ]
         }
         let token = token()
-        take(core.syncGroup(request, ReplyToken(token), moment))
+        apply(core.syncGroup(request, token: ReplyToken(token), moment: moment))
         return token.number
     }
 
@@ -59,12 +59,12 @@ extension TestCoordinator {
                 }
             ]
         }
-        take(core.leaveGroup(request, client(5), ReplyToken(token()), moment))
+        apply(core.leaveGroup(request, client: client(5), token: ReplyToken(token()), moment: moment))
     }
 
-    /// What a SyncGroup was given: nil if it was refused.
+    /// The assignment in a SyncGroup response, or nil if the request was rejected.
     fileprivate func given(_ number: UInt64) -> [String]? {
-        guard let response = synced(number), !response.errorCode.isError else { return nil }
+        guard let response = syncResponse(number), !response.errorCode.isError else { return nil }
         guard let read = try? ConsumerProtocolAssignment(prefixed: response.assignment) else { return ["unreadable"] }
         return read.assignedPartitions.flatMap { topic in topic.partitions.map { "\(topic.topic)-\($0)" } }
     }
@@ -94,7 +94,7 @@ extension ConsumerProtocolAssignment {
 }
 
 @Suite struct GroupHistoryTests {
-    @Test func `remembers who came and went, and why`() throws {
+    @Test func `history records joins and leaves with reasons`() throws {
         let coordinator = TestCoordinator()
         let member = coordinator.stable()
         #expect(coordinator.kinds == ["member-joined", "rebalance-began", "rebalance-ended"])
@@ -103,23 +103,23 @@ extension ConsumerProtocolAssignment {
         #expect(left.member == member && left.reason == "it left")
     }
 
-    @Test func `names the time that a silent member let pass`() throws {
+    @Test func `history records the timeout that a member exceeded`() throws {
         let coordinator = TestCoordinator()
         let member = coordinator.stable()
-        coordinator.pass(.seconds(4))
-        #expect(coordinator.explained()?.members.first?.silence == .seconds(4))
+        coordinator.advance(.seconds(4))
+        #expect(coordinator.explained()?.members.first?.heartbeatAge == .seconds(4))
         #expect(coordinator.heartbeat(member, 1) == .none)
-        #expect(coordinator.explained()?.members.first?.silence == .zero)
-        coordinator.pass(.seconds(11))
+        #expect(coordinator.explained()?.members.first?.heartbeatAge == .zero)
+        coordinator.advance(.seconds(11))
         let fenced = try #require(coordinator.explained()?.events.first { $0.kind == .memberFenced })
         #expect(fenced.member == member && fenced.reason.contains("session timeout of 10000 ms"))
     }
 
-    @Test func `says how long a rebalance took`() throws {
+    @Test func `history records the rebalance duration`() throws {
         let coordinator = TestCoordinator()
         let (member, number) = coordinator.joinWithId()
-        #expect(coordinator.joined(number)?.generationId == 1)
-        coordinator.pass(.milliseconds(1500))
+        #expect(coordinator.joinResponse(number)?.generationId == 1)
+        coordinator.advance(.milliseconds(1500))
         _ = coordinator.sync(member, 1, [member: ""])
         let ended = try #require(coordinator.explained()?.events.last)
         #expect(ended.kind == .rebalanceEnded && ended.reason == "generation 1 with 1 members, after 1500 ms")
@@ -138,7 +138,7 @@ extension ConsumerProtocolAssignment {
         #expect(reason.utf8.count <= 240 && reason.hasPrefix("a a a ") && !reason.contains("\n"))
     }
 
-    @Test func `offsets that a tool sets are an event, those of a group that only stores them are none`() throws {
+    @Test func `history records offset resets but not commits of offset-only groups`() throws {
         let coordinator = TestCoordinator()
         #expect(coordinator.commit(1, group: "alone") == .none)
         #expect(coordinator.explained("alone")?.events == [])
@@ -147,19 +147,20 @@ extension ConsumerProtocolAssignment {
         #expect(coordinator.commit(5) == .none)
         #expect(coordinator.commit(6) == .none)
         #expect(coordinator.kinds.filter { $0 == "offsets-set" }.count == 1)
-        // A program that commits every minute leaves room for other events.
+        // Periodic commits must not evict other events.
         for offset in 7..<107 as Range<Int64> {
-            coordinator.pass(.seconds(60))
+            coordinator.advance(.seconds(60))
             #expect(coordinator.commit(offset) == .none)
         }
-        #expect(coordinator.kinds.filter { $0 == "offsets-set" }.count == 2 && coordinator.kinds.contains("member-left"))
+        #expect(
+            coordinator.kinds.filter { $0 == "offsets-set" }.count == 2 && coordinator.kinds.contains("member-left"))
     }
 
     @Test func `a commit of the same offset is no progress`() throws {
         let coordinator = TestCoordinator()
         let member = coordinator.stable()
         #expect(coordinator.commit(5, member: member, generation: 1) == .none)
-        coordinator.pass(.seconds(4))
+        coordinator.advance(.seconds(4))
         #expect(coordinator.commit(5, member: member, generation: 1) == .none)
         let place = TopicPartition("t", 0)
         #expect(coordinator.explained()?.progress == [place: .seconds(4)])
@@ -168,20 +169,20 @@ extension ConsumerProtocolAssignment {
         #expect(coordinator.explained()?.progress == [place: .zero])
     }
 
-    @Test func `metrics know until when somebody has read a topic for a group`() {
+    @Test func `metrics track when a group last consumed a topic`() {
         let coordinator = TestCoordinator()
         let member = coordinator.stable()
-        #expect(coordinator.core.sample.readersUntil("g", "t") == GroupSample.present)
-        #expect(coordinator.core.sample.readersUntil("g", "former") == nil)
+        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == GroupSample.present)
+        #expect(coordinator.core.sample.readersUntil("g", topic: "former") == nil)
         let end = coordinator.wallClock
         #expect(coordinator.leave((member, nil)) == [.none])
-        coordinator.pass(.seconds(60))
-        #expect(coordinator.core.sample.readersUntil("g", "t") == end)
+        coordinator.advance(.seconds(60))
+        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == end)
         coordinator.setPause(-1)
-        #expect(coordinator.core.sample.readersUntil("g", "t") == nil)
+        #expect(coordinator.core.sample.readersUntil("g", topic: "t") == nil)
     }
 
-    @Test func `there is no history of a group that is not there`() {
+    @Test func `an unknown group has no history`() {
         #expect(TestCoordinator().explained() == nil)
     }
 }
@@ -199,11 +200,11 @@ extension ConsumerProtocolAssignment {
 
     /// The member joins and syncs again, as its client does after REBALANCE_IN_PROGRESS.
     private func again(_ coordinator: TestCoordinator, _ member: String) throws -> [String]? {
-        let joined = try #require(coordinator.joined(coordinator.join("g", member)))
+        let joined = try #require(coordinator.joinResponse(coordinator.join("g", member)))
         return coordinator.given(coordinator.sync(member, joined.generationId, giving: all))
     }
 
-    @Test func `a paused classic group is given nothing, whatever its leader says`() throws {
+    @Test func `a paused classic group gets empty assignments`() throws {
         let (coordinator, member) = classic()
         coordinator.setPause(-1)
         #expect(coordinator.heartbeat(member, 1) == .rebalanceInProgress)
@@ -223,33 +224,33 @@ extension ConsumerProtocolAssignment {
         let (coordinator, member) = classic()
         coordinator.setPause(coordinator.wallClock.milliseconds + 5000)
         #expect(try again(coordinator, member) == [])
-        coordinator.pass(.milliseconds(4999))
+        coordinator.advance(.milliseconds(4999))
         #expect(coordinator.heartbeat(member, 2) == .none)
-        coordinator.pass(.milliseconds(1))
+        coordinator.advance(.milliseconds(1))
         #expect(coordinator.heartbeat(member, 2) == .rebalanceInProgress)
         #expect(try again(coordinator, member) == ["t-0", "t-1"])
     }
 
     @Test func `groups of other protocols are not touched`() {
         let coordinator = TestCoordinator()
-        let joined = coordinator.joined(coordinator.join(type: "connect", version: 3))
+        let joined = coordinator.joinResponse(coordinator.join(type: "connect", version: 3))
         let member = joined?.memberId ?? ""
         _ = coordinator.sync(member, 1, giving: bytes("work"))
         coordinator.setPause(-1)
         #expect(coordinator.heartbeat(member, 1) == .none)
     }
 
-    @Test func `another coordinator goes on with the pause, and with its end`() throws {
+    @Test func `a pause and its expiry survive a coordinator failover`() throws {
         let (coordinator, member) = classic()
         coordinator.setPause(coordinator.wallClock.milliseconds + 5000)
         let other = coordinator.reloaded()
         #expect(other.heartbeat(member, 1) == .rebalanceInProgress)
         #expect(try again(other, member) == [])
-        other.pass(.seconds(6))
+        other.advance(.seconds(6))
         #expect(other.heartbeat(member, 2) == .rebalanceInProgress)
     }
 
-    @Test func `offsets are set by nobody only while the group is paused and nobody has anything`() throws {
+    @Test func `an admin commit requires a paused group with no owned partitions`() throws {
         let (coordinator, member) = classic()
         #expect(coordinator.commit(5) == .unknownMemberId)
         coordinator.setPause(-1)
@@ -273,35 +274,35 @@ extension ConsumerProtocolAssignment {
         }
         harness.image.replay(.config(record), at: harness.image.endOffset)
         var step = GroupResult()
-        harness.group.applyPause(harness.context, &step)
+        harness.group.applyPause(harness.context, result: &step)
         harness.records += step.records
     }
 
-    @Test func `members of a paused group give up all, stay, and get it back`() {
+    @Test func `pausing revokes all partitions and resuming restores them`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         #expect(harness.join("m", ["a"]).partitions == [a: [0, 1]])
         setPause(harness, -1)
-        let revoking = harness.beat("m", 2)
+        let revoking = harness.heartbeat("m", 2)
         #expect(revoking.partitions == [:] && revoking.memberEpoch == 2)
         #expect(!harness.group.ownsNothing)
-        #expect(harness.beat("m", 2, owned: [:]).memberEpoch == 3)
+        #expect(harness.heartbeat("m", 2, owned: [:]).memberEpoch == 3)
         #expect(harness.group.ownsNothing && harness.group.stateName == "Stable")
         setPause(harness, nil)
-        #expect(harness.beat("m", 3).partitions == [a: [0, 1]])
+        #expect(harness.heartbeat("m", 3).partitions == [a: [0, 1]])
         #expect(harness.replayed.hasSameRecords(as: harness.group))
     }
 
-    @Test func `who joins a paused group gets nothing until the time is up`() {
+    @Test func `a member joining a paused group gets no partitions until it resumes`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         setPause(harness, harness.wallClock + 3000)
         #expect(harness.join("m", ["a"]).partitions == [:])
         harness.wait(.milliseconds(2999))
-        #expect(harness.beat("m", 2).memberEpoch == 2)
+        #expect(harness.heartbeat("m", 2).memberEpoch == 2)
         harness.wait(.milliseconds(1))
-        #expect(harness.beat("m", 2).partitions == [a: [0, 1]])
+        #expect(harness.heartbeat("m", 2).partitions == [a: [0, 1]])
     }
 
-    @Test func `a pause that ended while nobody coordinated has ended`() {
+    @Test func `a pause can expire while the group has no coordinator`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         setPause(harness, harness.wallClock + 3000)
         #expect(harness.join("m", ["a"]).partitions == [:])
@@ -309,12 +310,12 @@ extension ConsumerProtocolAssignment {
         harness.wallClock += 5000
         var step = GroupResult()
         harness.group.loaded(harness.context)
-        harness.group.applyPause(harness.context, isLoading: true, &step)
+        harness.group.applyPause(harness.context, isLoading: true, result: &step)
         #expect(step.records.map(\.brief) == ["epoch 3", "target m", "target epoch 3"])
-        #expect(harness.beat("m", 2).partitions == [a: [0, 1]])
+        #expect(harness.heartbeat("m", 2).partitions == [a: [0, 1]])
     }
 
-    @Test func `a commit by nobody waits for the last partition to be given up`() {
+    @Test func `an admin commit waits until the last partition is revoked`() {
         let harness = ConsumerHarness(topics: [("a", 2)])
         _ = harness.join("m", ["a"])
         func permission(_ isPaused: Bool) -> CommitPermission {
@@ -322,9 +323,9 @@ extension ConsumerProtocolAssignment {
                 "", instance: nil, epoch: -1, isTransactional: false, version: 9, isPaused: isPaused)
         }
         setPause(harness, -1)
-        _ = harness.beat("m", 2)
+        _ = harness.heartbeat("m", 2)
         #expect(permission(true) == .rejected(.unknownMemberId))
-        _ = harness.beat("m", 2, owned: [:])
+        _ = harness.heartbeat("m", 2, owned: [:])
         #expect(permission(true) == .granted)
         #expect(permission(false) == .rejected(.unknownMemberId))
     }

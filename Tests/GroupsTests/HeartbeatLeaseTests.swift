@@ -1,4 +1,5 @@
-// Heartbeats that a connection answers by itself: as long as nothing happens, and with the same end as if it had asked.
+// Tests heartbeat leases, which let a connection respond to heartbeats without the coordinator while the group is
+// unchanged. The outcome must be the same as without a lease.
 
 import Basics
 import Coordination
@@ -15,14 +16,16 @@ extension TestCoordinator {
             $0.generationId = generation
         }
         let token = token()
-        take(core.leasedHeartbeat(request, ReplyToken(token), moment))
-        guard let leased = replies[token.number] as? Leased<HeartbeatResponse>, let lease = leased.lease else { return nil }
+        apply(core.leasedHeartbeat(request, token: ReplyToken(token), moment: moment))
+        guard let leased = replies[token.number] as? Leased<HeartbeatResponse>, let lease = leased.lease else {
+            return nil
+        }
         let response = leased.response
         #expect(response.errorCode == .none)
         return lease
     }
 
-    /// The same for one of the consumer protocol.
+    /// The lease returned with a consumer-protocol heartbeat response.
     fileprivate func lease(_ member: String, epoch: Int32) -> HeartbeatLease? {
         let request = ConsumerGroupHeartbeatRequest {
             $0.groupId = "g"
@@ -34,8 +37,9 @@ extension TestCoordinator {
             $0.topicPartitions = []
         }
         let token = token()
-        take(core.leasedHeartbeat(request, client(1), ReplyToken(token), moment))
-        guard let leased = replies[token.number] as? Leased<ConsumerGroupHeartbeatResponse>, let lease = leased.lease else {
+        apply(core.leasedHeartbeat(request, client: client(1), token: ReplyToken(token), moment: moment))
+        guard let leased = replies[token.number] as? Leased<ConsumerGroupHeartbeatResponse>, let lease = leased.lease
+        else {
             return nil
         }
         let response = leased.response
@@ -43,10 +47,10 @@ extension TestCoordinator {
         return lease
     }
 
-    /// What lists say of the group.
+    /// The group as reported by ListGroups.
     fileprivate var groupState: String? {
         let token = token()
-        take(core.listGroups(ListGroupsRequest(), ReplyToken(token), moment))
+        apply(core.listGroups(ListGroupsRequest(), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? ListGroupsResponse else { return nil }
         return response.groups.first?.groupState
     }
@@ -62,32 +66,35 @@ extension TestCoordinator {
     }
 
     @Test(arguments: [true, false])
-    func `a member keeps its lease while it is heard of, and is put out after a silence as long as its session`(
+    func `leased heartbeats keep a member alive, and its session expires without them`(
         isClassic: Bool
     ) throws {
         let (coordinator, _, lease) = try leased(isClassic)
         let session: Duration = isClassic ? .seconds(10) : .seconds(45)
         for _ in 0..<40 {
-            coordinator.pass(.seconds(3))
+            coordinator.advance(.seconds(3))
             #expect(lease.renew(at: coordinator.now))
         }
-        coordinator.pass(session + .milliseconds(-1))
+        coordinator.advance(session + .milliseconds(-1))
         #expect(coordinator.groupState == "Stable")
-        coordinator.pass(.milliseconds(1))
+        coordinator.advance(.milliseconds(1))
         #expect(coordinator.groupState == "Empty")
         #expect(!lease.renew(at: coordinator.now))
     }
 
     @Test(arguments: [true, false])
-    func `whatever changes the group ends its leases`(isClassic: Bool) throws {
+    func `any group change revokes its leases`(isClassic: Bool) throws {
         let changes: [(String, (TestCoordinator, String) -> Void)] = [
             (
                 "another joins",
-                { coordinator, _ in if isClassic { _ = coordinator.joinWithId() } else { _ = coordinator.lease("b", epoch: 0) } }
+                { coordinator, _ in
+                    if isClassic { _ = coordinator.joinWithId() } else { _ = coordinator.lease("b", epoch: 0) }
+                }
             ),
             (
                 "it leaves",
-                { coordinator, id in if isClassic { _ = coordinator.leave((id, nil)) } else { _ = coordinator.lease(id, epoch: -1) }
+                { coordinator, id in
+                    if isClassic { _ = coordinator.leave((id, nil)) } else { _ = coordinator.lease(id, epoch: -1) }
                 }
             ),
             ("its coordinator is abandoned", { coordinator, _ in coordinator.core.abandoned() }),
@@ -104,9 +111,11 @@ extension TestCoordinator {
         }
     }
 
-    @Test func `commits end no leases, nor do others' heartbeats`() throws {
+    @Test func `commits and other members' heartbeats do not revoke leases`() throws {
         let (coordinator, id, lease) = try leased(true)
-        #expect(coordinator.commit(5, member: id, generation: 1) == .none && coordinator.heartbeat("nobody", 1) == .unknownMemberId)
+        #expect(
+            coordinator.commit(5, member: id, generation: 1) == .none
+                && coordinator.heartbeat("nobody", 1) == .unknownMemberId)
         #expect(lease.renew(at: coordinator.now))
         let (second, _, other) = try leased(false)
         #expect(second.commit(5, member: "m", generation: 2) == .none && second.lease("m", epoch: 7) == nil)
@@ -114,22 +123,22 @@ extension TestCoordinator {
     }
 
     @Test(arguments: [true, false])
-    func `who asks for a group learns of heartbeats by leases, and ends none`(isClassic: Bool) throws {
+    func `querying a group sees leased heartbeats and revokes no leases`(isClassic: Bool) throws {
         let (coordinator, _, lease) = try leased(isClassic)
-        coordinator.pass(.seconds(3))
+        coordinator.advance(.seconds(3))
         #expect(lease.renew(at: coordinator.now))
-        coordinator.pass(.seconds(1))
+        coordinator.advance(.seconds(1))
         let token = coordinator.token()
-        coordinator.take(coordinator.core.explain("g", ReplyToken(token), coordinator.moment))
+        coordinator.apply(coordinator.core.explain("g", token: ReplyToken(token), moment: coordinator.moment))
         guard let explanation = coordinator.replies[token.number] as? GroupExplanation else {
             Issue.record("no explanation")
             return
         }
-        #expect(explanation.members.map(\.silence) == [.seconds(1)])
+        #expect(explanation.members.map(\.heartbeatAge) == [.seconds(1)])
         #expect(lease.renew(at: coordinator.now))
     }
 
-    @Test func `a lease of the consumer protocol ends when the topics are to be looked at`() throws {
+    @Test func `a consumer-protocol lease ends when a topic refresh is due`() throws {
         let (coordinator, _, lease) = try leased(false)
         coordinator.now = coordinator.now + .seconds(3600)
         #expect(!lease.renew(at: coordinator.now))
@@ -138,14 +147,14 @@ extension TestCoordinator {
     @Test func `a change of other topics ends no leases`() throws {
         let (coordinator, _, lease) = try leased(false)
         var image = coordinator.core.image
-        coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
+        coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
         #expect(lease.renew(at: coordinator.now))
         image = TestCoordinator.image(["t", "u", "v"])
-        coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
+        coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
         #expect(!lease.renew(at: coordinator.now), "a new topic may match a pattern")
     }
 
-    @Test func `a group that is changing lends nothing`() throws {
+    @Test func `a rebalancing group grants no leases`() throws {
         let (coordinator, id, _) = try leased(true)
         _ = coordinator.joinWithId()
         #expect(coordinator.lease(id) == nil)

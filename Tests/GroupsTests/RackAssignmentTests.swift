@@ -2,11 +2,12 @@ import Basics
 import Groups
 import Testing
 
-/// Racks in the assignors of the broker: what is near a member is read without crossing racks.
+/// Tests rack awareness in the server-side assignors. A partition is local (near) if its member can read it without
+/// crossing racks.
 @Suite struct RackAssignmentTests {
     private static let racks = ["a", "b", "c", "d"]
 
-    /// A question with racks: some members have none, some partitions are only in racks without members.
+    /// A problem in which some members have no rack and some partitions are only in racks without members.
     private static func random(
         _ random: inout SeededRandom, members: ClosedRange<Int> = 1...9, partitions: ClosedRange<Int> = 0...9,
         topics: ClosedRange<Int> = 1...4, isHomogeneous: Bool = true
@@ -36,7 +37,7 @@ import Testing
         Set(problem.topics.flatMap { $0.racks.map(Set.init) }).count > 1
     }
 
-    private static func without(_ problem: AssignmentProblem) -> AssignmentProblem {
+    private static func withoutRacks(_ problem: AssignmentProblem) -> AssignmentProblem {
         AssignmentProblem(
             topics: problem.topics,
             members: problem.members.map {
@@ -46,31 +47,34 @@ import Testing
             })
     }
 
-    private static func isNear(_ problem: AssignmentProblem, _ member: Int, _ topic: Uuid, _ partition: Int32) -> Bool {
+    private static func isRackLocal(_ problem: AssignmentProblem, _ member: Int, _ topic: Uuid, _ partition: Int32)
+        -> Bool
+    {
         guard let rack = problem.members[member].rack else { return false }
         return problem.topics.first { $0.id == topic }?.racks[Int(partition)].contains(rack) ?? false
     }
 
-    /// How many partitions are near their members.
-    private static func near(_ problem: AssignmentProblem, _ answer: [TopicAssignment]) -> Int {
-        answer.enumerated().reduce(0) { sum, item in
+    /// The number of rack-local partitions.
+    private static func near(_ problem: AssignmentProblem, _ result: [TopicAssignment]) -> Int {
+        result.enumerated().reduce(0) { sum, item in
             item.element.reduce(sum) { sum, entry in
-                sum + entry.value.count { isNear(problem, item.offset, entry.key, $0) }
+                sum + entry.value.count { isRackLocal(problem, item.offset, entry.key, $0) }
             }
         }
     }
 
-    /// The question that follows an answer.
+    /// The next problem, with the given result as its current assignment.
     private static func next(
-        _ problem: AssignmentProblem, _ answer: [TopicAssignment], without left: Int? = nil
+        _ problem: AssignmentProblem, _ result: [TopicAssignment], withoutRacks left: Int? = nil
     ) -> AssignmentProblem {
         var members = problem.members
-        for index in members.indices { members[index].current = answer[index] }
+        for index in members.indices { members[index].current = result[index] }
         if let left { members.remove(at: left) }
         return AssignmentProblem(topics: problem.topics, members: members)
     }
 
-    /// The most partitions that can be near, by trying everything: `loads` are what members may have, sorted.
+    /// Finds the maximum number of rack-local partitions by exhaustive search. `loads` are the allowed member loads,
+    /// sorted.
     private static func best(_ problem: AssignmentProblem, _ isAllowed: ([Int]) -> Bool) -> Int {
         let partitions = problem.topics.flatMap { topic in (0..<Int32(topic.partitionCount)).map { (topic.id, $0) } }
         var loads = [Int](repeating: 0, count: problem.members.count)
@@ -80,7 +84,7 @@ import Testing
             for member in loads.indices {
                 loads[member] += 1
                 if let rest = search(index + 1) {
-                    let near = isNear(problem, member, partitions[index].0, partitions[index].1) ? 1 : 0
+                    let near = isRackLocal(problem, member, partitions[index].0, partitions[index].1) ? 1 : 0
                     best = max(best ?? 0, rest + near)
                 }
                 loads[member] -= 1
@@ -91,51 +95,51 @@ import Testing
     }
 
     @Test(arguments: ServerAssignor.allCases)
-    func `gives every partition to one reader, and as many to each as balance wants`(assignor: ServerAssignor) {
+    func `assigns every partition once and stays balanced`(assignor: ServerAssignor) {
         var random = SeededRandom(seed: 11)
         for round in 0..<600 {
             let problem = Self.random(&random, isHomogeneous: round % 2 == 0)
-            let answer = assignor.assign(problem)
-            #expect(ConsumerAssignorTests.faults(problem, answer) == [])
-            let plain = assignor.assign(Self.without(problem))
+            let result = assignor.assign(problem)
+            #expect(ConsumerAssignorTests.violations(problem, result) == [])
+            let plain = assignor.assign(Self.withoutRacks(problem))
             if assignor == .range {
-                #expect(answer.map { $0.mapValues(\.count) } == plain.map { $0.mapValues(\.count) })
+                #expect(result.map { $0.mapValues(\.count) } == plain.map { $0.mapValues(\.count) })
             } else if round % 2 == 0 {
                 #expect(
-                    answer.map(ConsumerAssignorTests.load).sorted() == plain.map(ConsumerAssignorTests.load).sorted())
+                    result.map(ConsumerAssignorTests.load).sorted() == plain.map(ConsumerAssignorTests.load).sorted())
             }
-            for (from, assignment) in answer.enumerated() where assignor == .uniform {
+            for (from, assignment) in result.enumerated() where assignor == .uniform {
                 let given = problem.topics.indices.filter { assignment[problem.topics[$0].id] != nil }
                 for (to, member) in problem.members.enumerated() where !Set(given).isDisjoint(with: member.topics) {
-                    #expect(ConsumerAssignorTests.load(answer[from]) <= ConsumerAssignorTests.load(answer[to]) + 1)
+                    #expect(ConsumerAssignorTests.load(result[from]) <= ConsumerAssignorTests.load(result[to]) + 1)
                 }
             }
         }
     }
 
-    @Test func `of all balanced assignments none has more partitions near their members`() {
+    @Test func `rack locality is maximal among balanced assignments`() {
         var random = SeededRandom(seed: 12)
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 1...4, partitions: 0...3, topics: 1...2)
             guard Self.matters(problem) else { continue }
-            let answer = ServerAssignor.uniform.assign(problem)
+            let result = ServerAssignor.uniform.assign(problem)
             let best = Self.best(problem) { ($0.max() ?? 0) - ($0.min() ?? 0) <= 1 }
-            #expect(Self.near(problem, answer) == best)
+            #expect(Self.near(problem, result) == best)
         }
     }
 
-    @Test func `range has as many near as its numbers allow`() {
+    @Test func `range maximizes rack locality within its quotas`() {
         var random = SeededRandom(seed: 13)
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 1...4, partitions: 0...6, topics: 1...1)
             guard Self.matters(problem) else { continue }
-            let answer = ServerAssignor.range.assign(problem)
-            let loads = ServerAssignor.range.assign(Self.without(problem)).map(ConsumerAssignorTests.load)
-            #expect(Self.near(problem, answer) == Self.best(problem) { $0 == loads })
+            let result = ServerAssignor.range.assign(problem)
+            let loads = ServerAssignor.range.assign(Self.withoutRacks(problem)).map(ConsumerAssignorTests.load)
+            #expect(Self.near(problem, result) == Self.best(problem) { $0 == loads })
         }
     }
 
-    @Test func `range divides topics with the same readers and as many partitions alike`() {
+    @Test func `range co-partitions topics with equal subscribers and partition counts`() {
         var random = SeededRandom(seed: 14)
         for _ in 0..<200 {
             let problem = Self.random(&random, partitions: 7...7, topics: 2...4)
@@ -152,17 +156,17 @@ import Testing
         }
     }
 
-    @Test func `what is near stays when a member leaves`() {
+    @Test func `rack-local partitions stay when a member leaves`() {
         var random = SeededRandom(seed: 16)
         for _ in 0..<300 {
             let problem = Self.random(&random, members: 2...8)
             let before = ServerAssignor.uniform.assign(problem)
             let left = Int.random(in: problem.members.indices, using: &random)
-            let question = Self.next(problem, before, without: left)
+            let question = Self.next(problem, before, withoutRacks: left)
             let after = ServerAssignor.uniform.assign(question)
             for (member, now) in zip(question.members.indices, after) {
                 for (topic, partitions) in question.members[member].current {
-                    for partition in partitions where Self.isNear(question, member, topic, partition) {
+                    for partition in partitions where Self.isRackLocal(question, member, topic, partition) {
                         #expect(now[topic]?.contains(partition) == true)
                     }
                 }
@@ -170,13 +174,13 @@ import Testing
         }
     }
 
-    @Test func `brings no fewer near than giving each partition to the first near member with room`() {
+    @Test func `rack locality is no worse than with a greedy assignment`() {
         var random = SeededRandom(seed: 17)
         for _ in 0..<300 {
             var problem = Self.random(&random, members: 2...12, partitions: 0...30)
             guard Self.matters(problem) else { continue }
-            let before = ServerAssignor.uniform.assign(Self.without(problem))
-            problem = Self.next(problem, before, without: 0)
+            let before = ServerAssignor.uniform.assign(Self.withoutRacks(problem))
+            problem = Self.next(problem, before, withoutRacks: 0)
             let total = problem.topics.reduce(0) { $0 + $1.partitionCount }
             var (quota, extras) = total.quotientAndRemainder(dividingBy: problem.members.count)
             var loads = [Int](repeating: 0, count: problem.members.count)
@@ -191,7 +195,7 @@ import Testing
             for topic in problem.topics {
                 for partition in 0..<Int32(topic.partitionCount) {
                     let holder = problem.members.firstIndex { $0.current[topic.id]?.contains(partition) == true }
-                    if let holder, Self.isNear(problem, holder, topic.id, partition), take(holder) {
+                    if let holder, Self.isRackLocal(problem, holder, topic.id, partition), take(holder) {
                         near += 1
                     } else {
                         rest.append((topic.id, partition))
@@ -199,14 +203,16 @@ import Testing
                 }
             }
             for (topic, partition) in rest {
-                let member = problem.members.indices.first { Self.isNear(problem, $0, topic, partition) && take($0) }
+                let member = problem.members.indices.first {
+                    Self.isRackLocal(problem, $0, topic, partition) && take($0)
+                }
                 if member != nil { near += 1 }
             }
             #expect(Self.near(problem, ServerAssignor.uniform.assign(problem)) >= near)
         }
     }
 
-    @Test func `members that read different topics read near ones, too`() {
+    @Test func `rack awareness applies to heterogeneous subscriptions`() {
         let topics = (0..<2).map {
             AssignmentProblem.Topic(id: Uuid(high: 7, low: $0), partitionCount: 4, racks: [["a"], ["b"], ["a"], ["b"]])
         }
@@ -229,12 +235,12 @@ import Testing
                 return topic
             }
             let problem = AssignmentProblem(topics: topics, members: some.members)
-            #expect(assignor.assign(problem) == assignor.assign(Self.without(problem)))
+            #expect(assignor.assign(problem) == assignor.assign(Self.withoutRacks(problem)))
         }
     }
 
     @Test(arguments: ServerAssignor.allCases, [1, 10])
-    func `a thousand members in three racks are no long work`(assignor: ServerAssignor, topicCount: Int) {
+    func `assigns a thousand members in three racks quickly`(assignor: ServerAssignor, topicCount: Int) {
         let topics = (0..<topicCount).map { topic in
             AssignmentProblem.Topic(
                 id: Uuid(high: 7, low: UInt64(topic)), partitionCount: 1000,
@@ -247,11 +253,11 @@ import Testing
                     topics: differing && index == 0 ? [0] : Array(topics.indices), current: [:])
             }
             let problem = AssignmentProblem(topics: topics, members: members)
-            var answer: [TopicAssignment] = []
-            let time = ContinuousClock().measure { answer = assignor.assign(problem) }
-            #expect(ConsumerAssignorTests.faults(problem, answer) == [])
+            var result: [TopicAssignment] = []
+            let time = ContinuousClock().measure { result = assignor.assign(problem) }
+            #expect(ConsumerAssignorTests.violations(problem, result) == [])
             // Where subscriptions differ, partitions change places in pairs only, which may leave a few.
-            #expect(Self.near(problem, answer) >= (differing ? 990 : 1000) * topicCount)
+            #expect(Self.near(problem, result) >= (differing ? 990 : 1000) * topicCount)
             print("\(assignor) \(topicCount) \(differing) \(time)")
         }
     }

@@ -6,7 +6,9 @@ import Testing
 import WireProtocol
 
 @Suite struct ShareGroupTests {
-    private func coordinator(partitions: Int32 = 3, _ change: (inout GroupSettings) -> Void = { _ in }) -> TestCoordinator {
+    private func coordinator(partitions: Int32 = 3, _ change: (inout GroupSettings) -> Void = { _ in })
+        -> TestCoordinator
+    {
         let coordinator = TestCoordinator(change)
         coordinator.grow("t", to: partitions)
         return coordinator
@@ -14,7 +16,7 @@ import WireProtocol
 
     // MARK: Assignments
 
-    @Test func `a member gets partitions when they have a state`() {
+    @Test func `partitions are assigned once their share state is initialized`() {
         let coordinator = coordinator()
         let first = coordinator.shareBeat("a", 0, ["t"])
         #expect(first.response.assignment?.topicPartitions.isEmpty == true)
@@ -22,20 +24,20 @@ import WireProtocol
         let id = coordinator.core.image.topicIds["t"] ?? .zero
         #expect(first.initialization?.starts == [id: [0: nil, 1: nil, 2: nil]])
         coordinator.begin(first.initialization)
-        coordinator.pass(.milliseconds(500))
+        coordinator.advance(.milliseconds(500))
         let second = coordinator.shareBeat("a", first.response.memberEpoch)
         #expect(second.response.assignment?.topicPartitions.first?.partitions == [0, 1, 2])
         #expect(second.response.heartbeatIntervalMs == 5000)
         #expect(second.initialization == nil)
     }
 
-    @Test func `a member without partitions asks often until the group may assign`() {
+    @Test func `an unassigned member heartbeats faster until the next assignment`() {
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
         _ = coordinator.shareBeat("b", 0, ["t"])
         let early = coordinator.shareBeat("c", 0, ["t"]).response
         #expect(early.assignment?.topicPartitions.isEmpty == true && early.heartbeatIntervalMs == 500)
-        coordinator.pass(.seconds(1))
+        coordinator.advance(.seconds(1))
         let next = coordinator.shareBeat("c", early.memberEpoch).response
         #expect(next.assignment?.topicPartitions.isEmpty == false && next.heartbeatIntervalMs == 5000)
     }
@@ -69,16 +71,16 @@ import WireProtocol
         #expect(again?.starts == lost?.starts)
     }
 
-    @Test func `a lost first attempt begins a new topic as the settings say`() {
+    @Test func `a retried initialization of a new topic uses the configured start`() {
         let coordinator = coordinator(partitions: 2)
         let first = coordinator.shareBeat("a", 0, ["t"]).initialization
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization == nil)
-        coordinator.pass(.seconds(31))
+        coordinator.advance(.seconds(31))
         let second = coordinator.shareBeat("a", 0, ["t"]).initialization
         #expect(second?.starts == first?.starts)
     }
 
-    @Test func `a group gets above the states of a former one`() {
+    @Test func `a recreated group supersedes the previous group's share state`() {
         let coordinator = coordinator()
         let first = coordinator.shareBeat("a", 0, ["t"])
         coordinator.begin(first.initialization, former: 40)
@@ -92,17 +94,17 @@ import WireProtocol
         var image = coordinator.core.image
         let id = image.topicIds["t"] ?? .zero
         image.replay(.removeTopic(RemoveTopicRecord { $0.topicId = id }), at: Offset(100))
-        // One of them has heard of it, the other finds it when it reads the log.
+        // One coordinator sees the deletion live; the other detects it while loading the log.
         let other = coordinator.reloaded(image)
-        coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
+        coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
         for coordinator in [coordinator, other] {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.sharePartitions(of: "s", ReplyToken(token)))
+            coordinator.apply(coordinator.core.sharePartitions(of: "s", token: ReplyToken(token)))
             #expect(coordinator.replies[token.number] as? [Uuid: [Int32]] == [:])
         }
     }
 
-    @Test func `partitions whose states begin in different calls do not begin twice`() {
+    @Test func `partitions initialized in separate calls are not initialized twice`() {
         let coordinator = coordinator(partitions: 1)
         let first = coordinator.shareBeat("a", 0, ["t"]).initialization
         coordinator.grow("t", to: 2)
@@ -112,11 +114,11 @@ import WireProtocol
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization == nil)
     }
 
-    /// The state would begin once more while a member works on the partition, and lose its place.
-    @Test func `an attempt that was replaced gives nobody the partition`() {
+    /// Otherwise the state would be reinitialized while a member consumes the partition, losing its position.
+    @Test func `a superseded initialization does not assign the partition`() {
         let coordinator = coordinator(partitions: 1)
         let first = coordinator.shareBeat("a", 0, ["t"]).initialization
-        coordinator.pass(.seconds(31))
+        coordinator.advance(.seconds(31))
         let second = coordinator.shareBeat("b", 0, ["t"]).initialization
         #expect(first?.epoch ?? 0 < second?.epoch ?? 0)
         coordinator.begin(first)
@@ -128,7 +130,7 @@ import WireProtocol
     // MARK: Members
 
     @Test func `wrong requests are refused`() {
-        let coordinator = coordinator { $0.share.sizeMax = 2 }
+        let coordinator = coordinator { $0.share.maxSize = 2 }
         #expect(coordinator.shareBeat("a", 3).response.errorCode == .groupIdNotFound)
         #expect(coordinator.shareBeat("", 0, ["t"]).response.errorCode == .invalidRequest)
         #expect(coordinator.shareBeat("a", 0).response.errorCode == .invalidRequest)
@@ -145,14 +147,14 @@ import WireProtocol
         let coordinator = coordinator()
         _ = coordinator.settle(["a", "b"])
         for _ in 0..<10 {
-            coordinator.pass(.seconds(5))
+            coordinator.advance(.seconds(5))
             #expect(coordinator.shareBeat("b", 0, ["t"]).response.errorCode == .none)
         }
         #expect(coordinator.shareBeat("a", 2).response.errorCode == .unknownMemberId)
         #expect(coordinator.settle(["b"])["b"]?["t"] == [0, 1, 2])
     }
 
-    @Test func `a group is of one kind`() {
+    @Test func `a group has only one type`() {
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
         let join = coordinator.join("s")
@@ -165,19 +167,23 @@ import WireProtocol
         #expect(coordinator.shareBeat("a", 0, ["t"], group: "classic").response.errorCode == .groupIdNotFound)
     }
 
-    // MARK: Changes from outside
+    // MARK: Admin operations
 
     @Test func `offsets are altered and deleted only without members`() {
         let coordinator = coordinator()
         let id = coordinator.core.image.topicIds["t"] ?? .zero
         func alter() -> ShareChange? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.alterShareOffsets("s", [id: [0: 7]], ReplyToken(token), coordinator.moment))
+            coordinator.apply(
+                coordinator.core.alterShareOffsets(
+                    "s", starts: [id: [0: 7]], token: ReplyToken(token), moment: coordinator.moment))
             return coordinator.replies[token.number] as? ShareChange
         }
         func delete(_ topics: Set<Uuid>?) -> GroupDeletion? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.beginShareDeletion("s", topics, ReplyToken(token), coordinator.moment))
+            coordinator.apply(
+                coordinator.core.beginShareDeletion(
+                    "s", topics: topics, token: ReplyToken(token), moment: coordinator.moment))
             return coordinator.replies[token.number] as? GroupDeletion
         }
         #expect(delete([id]) == .finished(.groupIdNotFound))
@@ -186,11 +192,11 @@ import WireProtocol
         // Another change must wait.
         #expect(alter() == ShareChange(code: .coordinatorLoadInProgress))
         #expect(delete([id]) == .finished(.coordinatorLoadInProgress))
-        // A member that joins before the states have begun takes their starts away from nobody. The other partitions begin as the
-        // settings say.
+        // A join before initialization completes does not override the requested start offsets. Other partitions use
+        // the configured start.
         #expect(coordinator.shareBeat("b", 0, ["t"]).initialization?.starts == [id: [1: nil, 2: nil]])
         _ = coordinator.shareBeat("b", -1)
-        coordinator.pass(.seconds(31))
+        coordinator.advance(.seconds(31))
         coordinator.begin(altered)
         let beat = coordinator.shareBeat("a", 0, ["t"])
         #expect(beat.initialization?.starts == [id: [1: nil, 2: nil]])
@@ -201,8 +207,9 @@ import WireProtocol
         #expect(delete([id]) == .needsDeletionOfStates([id: [0, 1, 2]]))
         // A member that joins now waits until the states are gone.
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization == nil)
-        coordinator.take(
-            coordinator.core.endShareDeletion("s", [id], done: [id], ReplyToken(coordinator.token()), coordinator.moment))
+        coordinator.apply(
+            coordinator.core.endShareDeletion(
+                "s", topics: [id], done: [id], token: ReplyToken(coordinator.token()), moment: coordinator.moment))
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization?.starts == [id: [0: nil, 1: nil, 2: nil]])
     }
 
@@ -211,7 +218,7 @@ import WireProtocol
         _ = coordinator.settle(["a"])
         func delete() -> GroupDeletion? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.deleteGroup("s", ReplyToken(token), coordinator.moment))
+            coordinator.apply(coordinator.core.deleteGroup("s", token: ReplyToken(token), moment: coordinator.moment))
             return coordinator.replies[token.number] as? GroupDeletion
         }
         guard case .finished(let refused)? = delete() else {
@@ -224,9 +231,10 @@ import WireProtocol
             Issue.record("the states go first")
             return
         }
-        coordinator.take(
+        coordinator.apply(
             coordinator.core.endShareDeletion(
-                "s", Set(partitions.keys), done: Set(partitions.keys), ReplyToken(coordinator.token()), coordinator.moment))
+                "s", topics: Set(partitions.keys), done: Set(partitions.keys), token: ReplyToken(coordinator.token()),
+                moment: coordinator.moment))
         guard case .finished(let result)? = delete() else {
             Issue.record("the group is deleted")
             return

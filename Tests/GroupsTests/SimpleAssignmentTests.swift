@@ -11,7 +11,7 @@ import Testing
         }
     }
 
-    @Test func `every partition and every member is served, and nobody has much more than another`() {
+    @Test func `the assignment is balanced and covers every partition and member`() {
         for partitionCount in 1...12 {
             for memberCount in 1...30 {
                 let partitions = [topics[0]: (0..<Int32(partitionCount)).map { $0 }]
@@ -21,7 +21,8 @@ import Testing
                 #expect(served.count == partitionCount, "\(memberCount) members, \(partitionCount) partitions")
                 #expect(sizes.min() ?? 0 >= 1 || memberCount > partitionCount * memberCount)
                 #expect(
-                    (sizes.max() ?? 0) - (sizes.min() ?? 0) <= 1, "\(memberCount) members, \(partitionCount) partitions: \(sizes)")
+                    (sizes.max() ?? 0) - (sizes.min() ?? 0) <= 1,
+                    "\(memberCount) members, \(partitionCount) partitions: \(sizes)")
             }
         }
     }

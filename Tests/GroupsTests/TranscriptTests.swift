@@ -5,7 +5,8 @@ import Testing
 
 @Suite struct TranscriptTests {
     @Test func `classic join`() throws {
-        let group = GroupTranscript("A second member joins a classic group: both get a new generation, and the leader assigns.")
+        let group = GroupTranscript(
+            "A second member joins a classic group: both get a new generation, and the leader assigns.")
         group.join("A")
         group.join("A")
         group.sync("A", 1, ["A": "t-0 t-1 t-2 t-3"])
@@ -37,7 +38,8 @@ import Testing
 
     @Test func `static member back`() throws {
         let group = GroupTranscript(
-            "A static member restarts within its session timeout: it keeps its assignment, and its old member id is fenced.")
+            "A static member restarts within its session timeout: it keeps its assignment, and its old member id is fenced."
+        )
         group.join("A", instance: "i")
         group.sync("A", 1, ["A": "t-0 t-1 t-2 t-3"])
         group.join("A again", instance: "i", isBack: true)
@@ -60,7 +62,8 @@ import Testing
 
     @Test func `offset commit fenced by an epoch`() throws {
         let group = GroupTranscript(
-            "A member commits in an old member epoch: that counts for partitions that it had in that epoch already (KIP-1251).")
+            "A member commits in an old member epoch: that counts for partitions that it had in that epoch already (KIP-1251)."
+        )
         group.consumerHeartbeat("A", 0)
         group.commit("A", offset: 5, partition: 0, 2)
         group.consumerHeartbeat("B", 0)

@@ -1,13 +1,13 @@
-// A place where a test waits for what other threads bring. No test sleeps; deadlines are guards against waiting for ever.
+// Lets a test wait for values from other threads without sleeping. Timeouts only guard against hangs.
 
 import Basics
 import Environment
 import Reactor
 import Synchronization
 
-/// Collects values of other threads; the test waits until they satisfy it.
+/// A thread-safe list of values that a test can wait on.
 package final class Inbox<Value: Sendable>: Sendable {
-    private let point = WaitPoint()
+    private let point = ConditionLock()
     private let stored = Mutex<[Value]>([])
 
     package init() {}

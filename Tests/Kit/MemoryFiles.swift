@@ -1,6 +1,6 @@
-// A file system of a few files in memory, for one input on one thread. The fuzzers take this file in by a symbolic link.
+// A small in-memory file system for single-threaded tests. The fuzzers include this file through a symbolic link.
 //
-// It keeps no record of syncs. The disk of the simulator, which loses what was not synced, is `VirtualDisk`.
+// It ignores syncs. Use `VirtualDisk` to simulate the loss of unsynced data.
 
 package import Bytes
 package import Environment
@@ -16,9 +16,9 @@ package final class MemoryFiles: FileSystem {
 
     package subscript(path: String) -> [UInt8]? { files.withLock { $0[path] } }
 
-    package func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
+    package func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
         let isThere = self[path] != nil
-        if !isThere, mode == .read || mode == .update { throw FileError(.notFound, "open", path: path) }
+        if !isThere, mode == .read || mode == .update { throw FileError(.notFound, operation: "open", path: path) }
         if !isThere || mode == .replace { files.withLock { $0[path] = [] } }
         return MemoryFile(path, self)
     }
@@ -66,7 +66,7 @@ package final class MemoryFile: File {
     package func size() throws(FileError) -> Int { content.count }
 
     package func read(at position: Int, count: Int) throws(FileError) -> ByteSlice {
-        // As the real one: no byte of a file may lead here.
+        // Traps like the real file: no file content may cause a negative range.
         precondition(position >= 0 && count >= 0, "a range of a file")
         return ByteSlice(content.dropFirst(position).prefix(count))
     }
@@ -103,7 +103,7 @@ private final class MemoryWindow: ReadWindow {
 
     private func bytes(at position: Int, _ length: Int) throws(FileError) -> ByteSlice {
         let slice = try file.read(at: position, count: length)
-        guard slice.count == length else { throw FileError(.inputOutput, "read mapping", path: file.path) }
+        guard slice.count == length else { throw FileError(.inputOutput, operation: "read mapping", path: file.path) }
         return slice
     }
 

@@ -1,11 +1,11 @@
-// What a scenario did, as text that is kept in the repository: a change of behaviour shows in the diff of a commit.
+// Golden-file testing: a scenario's transcript is checked in, so behavior changes show up in diffs.
 //
-// A line that begins with `>` is a step of the test, a line at the margin is an input of the code under test, and an indented line
-// is what the input led to.
+// Lines starting with `>` are test steps, unindented lines are inputs to the code under test, and indented lines are
+// its outputs.
 
 import Foundation
 
-/// The text of one scenario, which a test makes anew with each run.
+/// The text that one run of a scenario produces.
 package struct Transcript {
     private static let variable = "MARTLET_WRITE_TRANSCRIPTS"
 
@@ -23,7 +23,8 @@ package struct Transcript {
     /// Writes down what the last input led to.
     package mutating func output(_ text: String) { lines.append("    \(text)") }
 
-    /// Compares the text with the file `name` in the folder `Transcripts` beside the test. Throws a `Difference` if there is one.
+    /// Compares the text with the file `name` in the folder `Transcripts` beside the test. Throws a `Difference` if
+    /// there is one.
     package func compare(with name: String, test: String = #filePath) throws {
         let file = URL(fileURLWithPath: test).deletingLastPathComponent()
             .appendingPathComponent("Transcripts/\(name).txt")
@@ -45,7 +46,7 @@ package struct Transcript {
         package var description: String
     }
 
-    /// The lines that differ, each group with two lines before and behind it.
+    /// A diff with two lines of context.
     private static func difference(from old: [String], to new: [String]) -> [String] {
         var (removed, inserted): (Set<Int>, Set<Int>) = ([], [])
         for change in new.difference(from: old) {
@@ -55,7 +56,8 @@ package struct Transcript {
             }
         }
         var all: [(mark: String, line: String)] = []
-        var (left, right) = (0, 0)
+        var left = 0
+        var right = 0
         while left < old.count || right < new.count {
             if removed.contains(left) {
                 all.append(("-", old[left]))
@@ -65,7 +67,8 @@ package struct Transcript {
                 right += 1
             } else {
                 all.append((" ", new[right]))
-                (left, right) = (left + 1, right + 1)
+                left += 1
+                right += 1
             }
         }
         let shown = all.indices.filter { index in

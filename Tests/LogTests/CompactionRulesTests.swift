@@ -24,8 +24,8 @@ import Testing
 
     private func key(_ number: Int) -> ByteSlice { ByteSlice(Array("key-\(number)".utf8)) }
 
-    @Test func `a table tells the last offset of each key, and refuses new ones when it is full`() {
-        var keys = KeyOffsets(bytes: 24 * 100, loadFactor: 0.9, keysMax: 1 << 40, seed: (1, 2))
+    @Test func `the offset map returns each key's last offset and rejects new keys when full`() {
+        var keys = KeyOffsets(bytes: 24 * 100, loadFactor: 0.9, maxKeys: 1 << 40, seed: (1, 2))
         #expect(keys.capacity == 90)
         for number in 0..<90 {
             let isNoted = keys.record(key(number), at: Offset(Int64(number)))
@@ -39,17 +39,17 @@ import Testing
         #expect(keys.count == 90)
     }
 
-    @Test func `a table is no larger than the keys that can come`() {
-        let keys = KeyOffsets(bytes: 1 << 40, loadFactor: 0.5, keysMax: 10, seed: (1, 2))
+    @Test func `the offset map is sized for the maximum key count`() {
+        let keys = KeyOffsets(bytes: 1 << 40, loadFactor: 0.5, maxKeys: 10, seed: (1, 2))
         #expect(keys.capacity == 11)
     }
 
     // MARK: Ranges and groups
 
-    private func facts(_ sizes: [Int], timestamps: [Int64]? = nil) -> [CompactionFacts] {
+    private func facts(_ sizes: [Int], timestamps: [Int64]? = nil) -> [CompactionSegmentInfo] {
         sizes.enumerated().map { index, size in
-            var facts = CompactionFacts(
-                SegmentFacts(
+            var facts = CompactionSegmentInfo(
+                SegmentInfo(
                     base: Offset(Int64(index * 10)), end: Offset(Int64(index * 10 + 10)), size: size,
                     largestTimestamp: Timestamp(milliseconds: timestamps?[index] ?? 0),
                     isActive: index == sizes.count - 1))
@@ -59,18 +59,19 @@ import Testing
     }
 
     private func range(
-        _ facts: [CompactionFacts], cleaned: Int64? = nil, stable: Int64 = .max, now: Int64 = 1000,
+        _ facts: [CompactionSegmentInfo], cleaned: Int64? = nil, stable: Int64 = .max, now: Int64 = 1000,
         _ change: (inout LogConfiguration) -> Void = { _ in }
     ) -> (range: CleanableRange, isDue: Bool) {
         var configuration = LogConfiguration()
         change(&configuration)
         let range = CleanableRange(
-            facts, configuration, startOffset: .zero, cleaned: cleaned.map { Offset($0) }, stable: Offset(stable),
+            facts, configuration: configuration, startOffset: .zero, cleaned: cleaned.map { Offset($0) },
+            stable: Offset(stable),
             now: Timestamp(milliseconds: now))
         return (range, range.isDue(configuration))
     }
 
-    @Test func `the active segment and what is undecided are not cleaned`() {
+    @Test func `the active segment and unstable offsets are not compacted`() {
         let all = facts([100, 100, 100, 100])
         #expect(range(all).range.end == Offset(30))
         #expect(range(all, stable: 25).range.end == Offset(20))
@@ -78,7 +79,7 @@ import Testing
         #expect(!range(all, stable: 5).isDue)
     }
 
-    @Test func `a log is due by the share of its dirty bytes, or when a record has waited too long`() {
+    @Test func `compaction is triggered by the dirty ratio or the maximum lag`() {
         let all = facts([100, 100, 100, 50], timestamps: [1, 2, 3, 4])
         #expect(range(all).isDue && range(all).range.dirtyRatio == 1)
         #expect(!range(all, cleaned: 20).isDue)
@@ -88,13 +89,13 @@ import Testing
         #expect(!range(all, cleaned: 30) { $0.compactionLagMaxMilliseconds = 1 }.isDue)
     }
 
-    @Test func `young segments wait for the least lag`() {
+    @Test func `recent segments wait for the minimum compaction lag`() {
         let all = facts([100, 100, 100, 50], timestamps: [1, 990, 3, 4])
         #expect(range(all) { $0.compactionLagMilliseconds = 100 }.range.end == Offset(10))
         #expect(range(all, cleaned: 20) { $0.compactionLagMilliseconds = 100 }.range.end == Offset(30))
     }
 
-    @Test func `a checkpoint beyond the log is not believed`() {
+    @Test func `a checkpoint beyond the log end is ignored`() {
         #expect(range(facts([100, 100]), cleaned: 21).range.firstDirty == .zero)
         #expect(range(facts([100, 100]), cleaned: 20).range.firstDirty == Offset(20))
     }
@@ -114,16 +115,19 @@ import Testing
         var configuration = LogConfiguration()
         configuration.segmentBytes = 250
         configuration.segmentIndexBytes = 40
-        #expect(CompactionGroups.of(facts([100, 100, 100, 300, 20, 30]), configuration) == [0..<2, 2..<3, 3..<4, 4..<6])
+        #expect(
+            CompactionGroups.of(facts([100, 100, 100, 300, 20, 30]), configuration: configuration) == [
+                0..<2, 2..<3, 3..<4, 4..<6,
+            ])
         var indexed = facts([10, 10, 10])
         for index in indexed.indices { indexed[index].timeIndexBytes = 20 }
-        #expect(CompactionGroups.of(indexed, configuration) == [0..<2, 2..<3])
+        #expect(CompactionGroups.of(indexed, configuration: configuration) == [0..<2, 2..<3])
         var far = facts([10, 10])
         far[1].segment.end = Offset(Int64(Int32.max) + 1)
-        #expect(CompactionGroups.of(far, configuration) == [0..<2])
+        #expect(CompactionGroups.of(far, configuration: configuration) == [0..<2])
         far[1].segment.end = Offset(Int64(Int32.max) + 2)
-        #expect(CompactionGroups.of(far, configuration) == [0..<1, 1..<2])
-        #expect(CompactionGroups.of([], configuration).isEmpty)
+        #expect(CompactionGroups.of(far, configuration: configuration) == [0..<1, 1..<2])
+        #expect(CompactionGroups.of([], configuration: configuration).isEmpty)
     }
 
     // MARK: Batches
@@ -153,7 +157,8 @@ import Testing
         let batch = try #require(RecordBatch(try builder.finish()))
         guard let horizon = horizon.map({ Timestamp(milliseconds: $0) }) else { return batch }
         let all = try batch.select { _, _, _ in true }
-        return try #require(RecordBatch(try batch.encoded(keeping: all, deleteHorizon: horizon, expansionLimit: 1 << 20)))
+        return try #require(
+            RecordBatch(try batch.encoded(keeping: all, deleteHorizon: horizon, expansionLimit: 1 << 20)))
     }
 
     private func marker(
@@ -169,25 +174,26 @@ import Testing
         return try finish(builder, horizon)
     }
 
-    @Test func `a tombstone goes at its horizon and not before`() throws {
-        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, keysMax: 5, seed: (1, 2))
+    @Test func `a tombstone is removed at its delete horizon and not before`() throws {
+        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
         for (horizon, stays) in [(nil, true), (501, true), (500, false)] as [(Int64?, Bool)] {
             let batch = try batch(at: 5, [("k", nil)], horizon: horizon)
             let retained = rules().retains(
-                offset: Offset(5), key: key(1), hasValue: false, in: batch.header, keys, lastMapped: Offset(9))
+                offset: Offset(5), key: key(1), hasValue: false, in: batch.header, keys: keys, lastMapped: Offset(9))
             #expect(retained == stays)
             #expect(
                 rules().retains(
-                    offset: Offset(5), key: key(1), hasValue: true, in: batch.header, keys, lastMapped: Offset(9)))
+                    offset: Offset(5), key: key(1), hasValue: true, in: batch.header, keys: keys, lastMapped: Offset(9))
+            )
         }
     }
 
-    @Test func `a record without a key goes, but not behind the table`() throws {
-        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, keysMax: 5, seed: (1, 2))
+    @Test func `a keyless record is removed only up to the last mapped offset`() throws {
+        let keys = KeyOffsets(bytes: 240, loadFactor: 0.9, maxKeys: 5, seed: (1, 2))
         let header = try batch(at: 5, [(nil, "v")]).header
         for (offset, stays) in [(Int64(9), false), (10, true)] {
             let retained = rules().retains(
-                offset: Offset(offset), key: nil, hasValue: true, in: header, keys, lastMapped: Offset(9))
+                offset: Offset(offset), key: nil, hasValue: true, in: header, keys: keys, lastMapped: Offset(9))
             #expect(retained == stays)
         }
     }
@@ -209,7 +215,7 @@ import Testing
 
     private func rules(_ last: [Int64: CompactionRules.LastBatch]) -> CompactionRules { rules(end: 1000, last) }
 
-    @Test func `a marker outlives its transaction by the retention of deletes`() throws {
+    @Test func `a marker outlives its transaction by the delete retention time`() throws {
         let fresh = try marker(at: 9, producer: 5, isCommit: true).header
         #expect(rules().retention(of: fresh, isDiscardable: false) == .filter(keepsHeader: false, needsHorizon: false))
         #expect(rules().retention(of: fresh, isDiscardable: true) == .filter(keepsHeader: false, needsHorizon: true))
@@ -220,7 +226,7 @@ import Testing
         #expect(rules().retention(of: due, isDiscardable: false) == .filter(keepsHeader: false, needsHorizon: false))
     }
 
-    @Test func `batches of aborted transactions are told from those of committed ones`() throws {
+    @Test func `aborted batches are distinguished from committed batches`() throws {
         let aborted = AbortedTransaction(
             producerId: 1, firstOffset: Offset(0), lastOffset: Offset(3), lastStableOffset: Offset(4))
         let emptied = AbortedTransaction(
@@ -231,13 +237,13 @@ import Testing
         }
         let passed: [(RecordBatch, Bool)] = [
             (try data(0, 1), true), (try data(1, 2), false),
-            // Not of a transaction.
+            // Not transactional.
             (try batch(at: 2, [("a", "b")], producer: 1), false),
-            // Its data was there.
+            // The transaction's data is still in the log.
             (try marker(at: 3, producer: 1, isCommit: false), false),
             // The next transaction of the producer.
             (try data(4, 1), false), (try marker(at: 5, producer: 2, isCommit: true), false),
-            // Nothing is left of them.
+            // These transactions have no data left.
             (try marker(at: 6, producer: 2, isCommit: true), true),
             (try marker(at: 9, producer: 3, isCommit: false), true),
         ]
@@ -251,7 +257,7 @@ import Testing
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `a batch with some of its records keeps all else, in every codec`(_ type: CompressionType) throws {
+    func `filtering a batch preserves its other fields with every codec`(_ type: CompressionType) throws {
         var builder = RecordBatchBuilder(baseOffset: Offset(100))
         builder.producerId = 9
         builder.producerEpoch = 2

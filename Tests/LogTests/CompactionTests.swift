@@ -8,7 +8,7 @@ import Records
 import Synchronization
 import Testing
 
-/// A record of a keyed log as a test remembers it.
+/// The test's model of a keyed record.
 private struct Entry: Hashable {
     var offset: Int64
     var key: String
@@ -34,11 +34,11 @@ private func keyedBatch(
 }
 
 /// All records from `offset` on, as fetches give them.
-private func entries(_ log: PartitionLog, from offset: Int64, countMax: Int) throws -> [Entry] {
+private func entries(_ log: PartitionLog, from offset: Int64, maxCount: Int) throws -> [Entry] {
     var found: [Entry] = []
     var next = Offset(offset)
     while next < log.endOffset {
-        let read = try log.read(from: next, limit: log.endOffset, countMax: countMax, wholeFirst: true)
+        let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
         let region = try #require(read.region, "nothing from \(next) to \(log.endOffset)")
         let file = try #require(region.source as? any File)
         let before = next
@@ -57,7 +57,7 @@ private func entries(_ log: PartitionLog, from offset: Int64, countMax: Int) thr
     return found
 }
 
-/// Cleans as much as may be cleaned; answers the offset below which the log is clean, or nil if there was nothing to do.
+/// Compacts the cleanable range. Returns the offset below which the log is clean, or nil if the range is empty.
 @discardableResult
 private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) throws -> Offset? {
     try log.syncSealed()
@@ -65,7 +65,7 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
     let range = try log.cleanableRange(stable: log.endOffset, now: now)
     guard range.end > range.firstDirty else { return nil }
     let run = try CompactionRun(
-        log, range, CompactionRun.Table(bytes: tableBytes, loadFactor: 0.9, seed: (3, 4)), now: now)
+        log, range: range, table: CompactionRun.Table(bytes: tableBytes, loadFactor: 0.9, seed: (3, 4)), now: now)
     while true {
         let step = try run.step()
         for path in step.removed { try FileManager.default.removeItem(atPath: path) }
@@ -86,12 +86,12 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         return configuration
     }
 
-    @Test func `the last record of every key stays where it was, whatever is cleaned when`() throws {
+    @Test func `random compactions keep the last record of every key at its offset`() throws {
         for seed in UInt64(1)...25 {
             var random = SeededRandom(seed: seed)
-            let folder = Folder()
+            let directory = Directory()
             let configuration = configuration(&random)
-            var log = try openLog(folder.path, configuration).log
+            var log = try openLog(directory.path, configuration).log
             var history: [Entry] = []
             var now = Int64(10_000)
             for _ in 0..<60 {
@@ -119,17 +119,17 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
                 let point = log.recoveryPoint
                 let isClean = Bool.random(using: &random)
                 if isClean { try log.close() }
-                log = try openLog(folder.path, configuration, isClean: isClean, recoveryPoint: point).log
+                log = try openLog(directory.path, configuration, isClean: isClean, recoveryPoint: point).log
                 log.recordCompacted(below: standing.cleaned)
                 try check(log, history, cleaned: standing.cleaned?.rawValue ?? 0)
             }
         }
     }
 
-    /// Holds the log against all that was ever written to it.
+    /// Verifies the log against its full write history.
     private func check(_ log: PartitionLog, _ history: [Entry], cleaned: Int64, isPartial: Bool = false) throws {
         #expect(log.endOffset.rawValue == Int64(history.count))
-        let found = try entries(log, from: 0, countMax: 700)
+        let found = try entries(log, from: 0, maxCount: 700)
         #expect(found.map(\.offset) == found.map(\.offset).sorted())
         #expect(found.allSatisfy { history[Int($0.offset)] == $0 }, "every record is what was written there")
         var last: [String: Entry] = [:]
@@ -145,20 +145,20 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         }
         // A read from any offset goes on with the next record that is left.
         for offset in stride(from: Int64(0), to: Int64(history.count), by: 7) {
-            #expect(try entries(log, from: offset, countMax: 200) == found.filter { $0.offset >= offset })
+            #expect(try entries(log, from: offset, maxCount: 200) == found.filter { $0.offset >= offset })
         }
     }
 
-    @Test func `a tombstone stays for its time, and then goes`() throws {
-        let folder = Folder()
+    @Test func `a tombstone is removed after the delete retention time`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 200
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         _ = try log.append([try keyedBatch([("a", "1"), ("b", "1")], timestamp: 1)])
         _ = try log.append([try keyedBatch([("a", nil)], timestamp: 2)])
         for index in 0..<6 { _ = try log.append([try keyedBatch([("c", "\(index)")], timestamp: 3)]) }
-        func first() throws -> [Entry] { try entries(log, from: 0, countMax: 1000).filter { $0.key != "c" } }
+        func first() throws -> [Entry] { try entries(log, from: 0, maxCount: 1000).filter { $0.key != "c" } }
         let both = [Entry(offset: 1, key: "b", value: "1"), Entry(offset: 2, key: "a", value: nil)]
         try clean(log, now: 1000)
         #expect(try first() == both)
@@ -169,19 +169,19 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         }
     }
 
-    @Test func `a producer's last sequence is known after its records went`() throws {
-        let folder = Folder()
+    @Test func `a producer's last sequence survives the removal of its records`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 150
-        var log = try openLog(folder.path, configuration).log
+        var log = try openLog(directory.path, configuration).log
         let sent = try keyedBatch([("a", "1")], timestamp: 1, producer: (7, 0))
         _ = try log.append([sent])
         for index in 0..<5 { _ = try log.append([try keyedBatch([("a", "\(index)")], timestamp: 2)]) }
         try clean(log, now: 10)
-        #expect(try entries(log, from: 0, countMax: 1000).allSatisfy { $0.offset > 0 })
+        #expect(try entries(log, from: 0, maxCount: 1000).allSatisfy { $0.offset > 0 })
         let point = log.recoveryPoint
-        log = try openLog(folder.path, configuration, isClean: false, recoveryPoint: point).log
+        log = try openLog(directory.path, configuration, isClean: false, recoveryPoint: point).log
         let again = try keyedBatch([("a", "1")], timestamp: 1, producer: (7, 0))
         let outcome = try log.append([again])[0]
         #expect(outcome.baseOffset == .zero)
@@ -189,13 +189,13 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         Issue.record("appended again: \(outcome)")
     }
 
-    @Test func `a reader that looked before a swap reads on in what it saw`() throws {
-        let folder = Folder()
+    @Test func `a reader keeps its view of the segments across a swap`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 400
         configuration.indexIntervalBytes = 0
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<30 { _ = try log.append([try keyedBatch([("a", "\(index)")], timestamp: 1)]) }
         let before = log.view
         let sizes = before.segments.map(\.sealedSize)
@@ -208,17 +208,17 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         }
     }
 
-    @Test func `a cleaning that ends at any of its steps leaves a log that opens whole`() throws {
+    @Test func `compaction interrupted at any step leaves an intact log`() throws {
         var random = SeededRandom(seed: 3)
         var configuration = configuration(&random)
         configuration.indexIntervalBytes = 100
         var left = 0
         var isDone = false
         while !isDone {
-            let folder = Folder()
+            let directory = Directory()
             let files = CuttingFileSystem()
             var loader = LogLoader(
-                partition: TopicPartition("t", 0), directory: folder.path, fileSystem: files,
+                partition: TopicPartition("t", 0), directory: directory.path, fileSystem: files,
                 configuration: configuration, isClean: true, recoveryPoint: .zero)
             configuration.segmentBytes = 400
             let log = try loader.load()
@@ -233,28 +233,28 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
             configuration.segmentBytes = 1000
             log.configuration = configuration
             let activeBase = log.view.active.base.rawValue
-            files.cut(after: left)
+            files.fail(after: left)
             do throws(Error) {
                 try clean(log, now: 10)
                 isDone = true
             } catch {
-                #expect(try entries(log, from: 0, countMax: 500).map(\.offset).suffix(4) == [26, 27, 28, 29])
+                #expect(try entries(log, from: 0, maxCount: 500).map(\.offset).suffix(4) == [26, 27, 28, 29])
             }
-            let again = try openLog(folder.path, configuration, isClean: false, recoveryPoint: Offset(30)).log
+            let again = try openLog(directory.path, configuration, isClean: false, recoveryPoint: Offset(30)).log
             try check(again, history, cleaned: activeBase, isPartial: !isDone)
-            let names = try FileManager.default.contentsOfDirectory(atPath: folder.path)
+            let names = try FileManager.default.contentsOfDirectory(atPath: directory.path)
             #expect(names.allSatisfy { !$0.hasSuffix(".cleaned") && !$0.hasSuffix(".swap") })
             left += 1
         }
         #expect(left > 40, "the cleaning has as many steps")
     }
 
-    @Test func `a bad batch ends the cleaning and not the log`() throws {
-        let folder = Folder()
+    @Test func `a corrupt batch fails compaction and leaves the log unchanged`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 400
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<30 { _ = try log.append([try keyedBatch([("a", "\(index)")], timestamp: 1)]) }
         let path = log.view.segments[1].path(.log)
         var content = try Data(contentsOf: URL(fileURLWithPath: path))
@@ -263,17 +263,17 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         try handle.write(contentsOf: content)
         try handle.close()
         try log.syncSealed()
-        let names = try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted()
+        let names = try FileManager.default.contentsOfDirectory(atPath: directory.path).sorted()
         let bases = log.view.segments.map(\.base)
         #expect(throws: StorageError.self) { try clean(log, now: 10) }
         #expect(log.view.segments.map(\.base) == bases && log.endOffset == Offset(30))
-        #expect(try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted() == names)
+        #expect(try FileManager.default.contentsOfDirectory(atPath: directory.path).sorted() == names)
     }
 
     @Test func `records whose times lie far apart are compacted into one segment`() throws {
-        let folder = Folder()
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
-        let log = try openLog(folder.path, configuration(&random)).log
+        let log = try openLog(directory.path, configuration(&random)).log
         let now: Int64 = 1_800_000_000_000
         // The second writer counts microseconds.
         for (key, time) in [("a", now), ("b", now * 1000), ("c", now * 1000 + 1_000_000_000_000)] {
@@ -283,15 +283,15 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         log.configuration.segmentBytes = 1 << 20
         #expect(try clean(log, now: now) == Offset(3))
         #expect(log.view.segments.count == 2)
-        #expect(try entries(log, from: 0, countMax: 1000).map(\.key) == ["a", "b", "c"])
+        #expect(try entries(log, from: 0, maxCount: 1000).map(\.key) == ["a", "b", "c"])
     }
 
-    @Test func `a batch whose offset reaches into the next segment ends the cleaning and not the process`() throws {
-        let folder = Folder()
+    @Test func `an offset that overlaps the next segment fails compaction without a crash`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 400
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<30 { _ = try log.append([try keyedBatch([("a", "\(index)")], timestamp: 1)]) }
         try log.syncSealed()
         let segment = log.view.segments[0]
@@ -313,40 +313,41 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
     }
 
     @Test func `segments that grew too large for one file are cleaned one by one, or left as they are`() throws {
-        let folder = Folder()
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 400
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         var history: [Entry] = []
         for index in 0..<30 {
             // The last value of each key is a long one.
             let entry = Entry(
-                offset: Int64(index), key: "k\(index % 5)", value: String(repeating: "\(index)", count: index > 24 ? 90 : 9))
+                offset: Int64(index), key: "k\(index % 5)",
+                value: String(repeating: "\(index)", count: index > 24 ? 90 : 9))
             history.append(entry)
             _ = try log.append([try keyedBatch([(entry.key, entry.value)], timestamp: 1)])
         }
         try log.rollActive()
         let count = log.view.segments.count
         log.configuration.segmentBytes = 1 << 20
-        log.configuration.fileBytesMax = 300
+        log.configuration.maxFileBytes = 300
         #expect(try clean(log, now: 10) == Offset(30))
         #expect(log.view.segments.count == count, "none went into another")
         #expect(log.view.segments.allSatisfy { $0.sealedSize <= 400 })
-        #expect(try entries(log, from: 0, countMax: 1000).suffix(5) == history.suffix(5))
+        #expect(try entries(log, from: 0, maxCount: 1000).suffix(5) == history.suffix(5))
     }
 
-    @Test func `segments that retention took meanwhile do not come back`() throws {
-        let folder = Folder()
+    @Test func `compaction does not restore segments that retention deleted concurrently`() throws {
+        let directory = Directory()
         var random = SeededRandom(seed: 1)
         var configuration = configuration(&random)
         configuration.segmentBytes = 400
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<30 { _ = try log.append([try keyedBatch([("k\(index % 4)", "\(index)")], timestamp: 1)]) }
         try log.sync()
         let range = try log.cleanableRange(stable: log.endOffset, now: Timestamp(milliseconds: 10))
         let run = try CompactionRun(
-            log, range, CompactionRun.Table(bytes: 1 << 16, loadFactor: 0.9, seed: (1, 2)),
+            log, range: range, table: CompactionRun.Table(bytes: 1 << 16, loadFactor: 0.9, seed: (1, 2)),
             now: Timestamp(milliseconds: 10))
         log.advanceStart(to: log.view.segments[2].base)
         _ = try log.removeBelowStart()
@@ -355,6 +356,8 @@ private func clean(_ log: PartitionLog, now: Int64, tableBytes: Int = 1 << 20) t
         run.abort()
         #expect(throws: StorageError.closed) { try run.step() }
         #expect(log.view.segments.map(\.base) == bases)
-        #expect(try FileManager.default.contentsOfDirectory(atPath: folder.path).allSatisfy { !$0.hasSuffix(".cleaned") })
+        #expect(
+            try FileManager.default.contentsOfDirectory(atPath: directory.path).allSatisfy { !$0.hasSuffix(".cleaned") }
+        )
     }
 }

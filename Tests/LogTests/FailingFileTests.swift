@@ -1,5 +1,5 @@
-// A log on a disk that refuses: what a failed write left is cut back before the next one, however often that fails, and a
-// failed sync is the end of the folder.
+// Tests a log on a failing disk. A partial write is truncated before the next write, however many attempts that takes,
+// and a failed sync takes the log directory offline.
 
 import Basics
 import Bytes
@@ -12,7 +12,7 @@ import Synchronization
 import TestKit
 import Testing
 
-final class Told: Sendable {
+final class ReportedStorageErrors: Sendable {
     private let reasons = Mutex<[StorageError]>([])
 
     var all: [StorageError] { reasons.withLock { $0 } }
@@ -32,14 +32,14 @@ private final class Failures: Sendable {
         left.withLock { $0[operation] = (count, kind) }
     }
 
-    func meet(_ operation: String, _ path: String) throws(FileError) {
+    func throwIfInjected(_ operation: String, _ path: String) throws(FileError) {
         observer.withLock { $0 }?(operation)
         let kind = left.withLock { left -> FileError.Kind? in
             guard let entry = left[operation], entry.count > 0 else { return nil }
             left[operation]?.count -= 1
             return entry.kind
         }
-        if let kind { throw FileError(kind, operation, path: path) }
+        if let kind { throw FileError(kind, operation: operation, path: path) }
     }
 }
 
@@ -47,20 +47,20 @@ private struct FailingFileSystem: FileSystem {
     private let real = RealFileSystem()
     let failures: Failures
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        try failures.meet(mode == .read ? "openForReading" : "open", path)
-        return FailingFile(try real.open(path, mode), failures)
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        try failures.throwIfInjected(mode == .read ? "openForReading" : "open", path)
+        return FailingFile(try real.open(path, mode: mode), failures)
     }
     func createDirectory(_ path: String) throws(FileError) { try real.createDirectory(path) }
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry] { try real.entries(path) }
     func attributes(_ path: String) throws(FileError) -> FileAttributes? { try real.attributes(path) }
     func rename(_ source: String, to target: String) throws(FileError) { try real.rename(source, to: target) }
     func remove(_ path: String) throws(FileError) {
-        try failures.meet("remove", path)
+        try failures.throwIfInjected("remove", path)
         try real.remove(path)
     }
     func syncDirectory(_ path: String) throws(FileError) {
-        try failures.meet("syncDirectory", path)
+        try failures.throwIfInjected("syncDirectory", path)
         try real.syncDirectory(path)
     }
     func disk(_ path: String) throws(FileError) -> (any Disk)? { nil }
@@ -83,20 +83,20 @@ private final class FailingFile: File {
     func read(at position: Int, count: Int) throws(FileError) -> ByteSlice { try real.read(at: position, count: count) }
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError) {
         do throws(FileError) {
-            try failures.meet("write", path)
+            try failures.throwIfInjected("write", path)
         } catch {
-            // What had room is written.
+            // Simulate a partial write.
             try real.write(slices.prefix(1).map { $0.prefix($0.count - 1) }, at: position)
             throw error
         }
         try real.write(slices, at: position)
     }
     func sync() throws(FileError) {
-        try failures.meet("sync", path)
+        try failures.throwIfInjected("sync", path)
         try real.sync()
     }
     func truncate(to size: Int) throws(FileError) {
-        try failures.meet("truncate", path)
+        try failures.throwIfInjected("truncate", path)
         try real.truncate(to: size)
     }
     func window(count: Int) throws(FileError) -> any ReadWindow { try real.window(count: count) }
@@ -104,20 +104,20 @@ private final class FailingFile: File {
 }
 
 @Suite struct FailingFileTests {
-    private let folder = Folder()
+    private let directory = Directory()
     private let failures = Failures()
 
     private func open() throws -> PartitionLog {
         var configuration = LogConfiguration()
         configuration.segmentBytes = 300
         var loader = LogLoader(
-            partition: TopicPartition("t", 0), directory: folder.path,
+            partition: TopicPartition("t", 0), directory: directory.path,
             fileSystem: FailingFileSystem(failures: failures), configuration: configuration, isClean: false,
             recoveryPoint: .zero)
         return try loader.load()
     }
 
-    /// Appends as the lane does; answers whether it could.
+    /// Plans, writes and publishes an append, as the broker does. Returns whether it succeeded.
     private func append(_ values: [[String]], to log: PartitionLog) throws -> Bool {
         var plan = log.plan(try values.map { try makeBatch($0) }, epoch: LeaderEpoch(0), at: Instant(nanoseconds: 0))
         do {
@@ -130,7 +130,7 @@ private final class FailingFile: File {
         return true
     }
 
-    @Test func `what could not be cut back is cut back before the next write, and nothing is written until it is`() throws {
+    @Test func `a failed rollback is retried and blocks writes until it succeeds`() throws {
         let log = try open()
         #expect(try append([["a"]], to: log))
         failures.fail("write", .noSpace)
@@ -159,7 +159,7 @@ private final class FailingFile: File {
         #expect(try readAll(try open()) == [long, "d" + long, "e" + long])
     }
 
-    @Test func `a segment that a failed write began is removed before the next write, however often that fails`() throws {
+    @Test func `a segment created by a failed write is removed before the next write`() throws {
         let log = try open()
         let long = String(repeating: "x", count: 200)
         #expect(try append([["a"]], to: log))
@@ -174,7 +174,7 @@ private final class FailingFile: File {
         #expect(try readAll(again) == ["a", "d", "e"])
     }
 
-    @Test func `retention that began before a restart of the log deletes nothing of the new records`() throws {
+    @Test func `retention computed before a full truncation deletes no new records`() throws {
         let log = try open()
         let long = String(repeating: "x", count: 200)
         for value in ["a", "b", "c", "d"] { #expect(try append([[value + long]], to: log)) }
@@ -195,7 +195,7 @@ private final class FailingFile: File {
         #expect(log.startOffset == Offset(1))
     }
 
-    @Test func `retention keeps a segment that ends during the check, whatever timestamps come behind it`() throws {
+    @Test func `retention keeps a segment that rolls during the check, despite older timestamps`() throws {
         let log = try open()
         log.configuration.retentionMilliseconds = 1000
         let long = String(repeating: "x", count: 200)
@@ -216,7 +216,7 @@ private final class FailingFile: File {
         #expect(expiry?.startOffset == Offset(1))
     }
 
-    @Test func `a log without unsynced records has none to count, also after a truncation`() throws {
+    @Test func `truncating all unsynced records resets the unsynced counters`() throws {
         let log = try open()
         #expect(try append([["a"]], to: log))
         try log.sync()
@@ -241,10 +241,10 @@ private final class FailingFile: File {
             try log.close()
             #expect(synced.first() == true)
         }
-        #expect(try LeaderEpochs(reading: folder.path, RealFileSystem()) == log.epochs)
+        #expect(try LeaderEpochs(reading: directory.path, fileSystem: RealFileSystem()) == log.epochs)
     }
 
-    @Test func `a log with remains of a failed write is not closed as if it were whole`() throws {
+    @Test func `closing fails while a partial write remains`() throws {
         let log = try open()
         #expect(try append([["a"]], to: log))
         failures.fail("write", .noSpace)
@@ -256,7 +256,7 @@ private final class FailingFile: File {
     }
 
     @Test(arguments: ["remove", "truncate", "open"])
-    func `a log that was cut in part is closed and written to only when it has been cut again`(operation: String) throws {
+    func `a partly truncated log rejects close and append until truncation is retried`(operation: String) throws {
         let log = try open()
         let long = String(repeating: "x", count: 100)
         for value in ["a", "b", "c", "d", "e"] { #expect(try append([[value + long]], to: log)) }
@@ -298,7 +298,9 @@ private final class FailingFile: File {
         // The indexes of each segment that ends are written while the next ones are not published yet.
         let points = Mutex<[Offset]>([])
         failures.observe { operation in
-            guard operation == "open", points.withLock({ $0.last }) != log.endOffset, log.endOffset > .zero else { return }
+            guard operation == "open", points.withLock({ $0.last }) != log.endOffset, log.endOffset > .zero else {
+                return
+            }
             points.withLock { $0.append(log.endOffset) }
             try? log.syncSealed()
         }
@@ -307,12 +309,12 @@ private final class FailingFile: File {
         #expect(points.withLock { $0 } == [Offset(1), Offset(2)] && log.recoveryPoint == Offset(2))
         // The process ends here, before another sync.
         var loader = LogLoader(
-            partition: TopicPartition("t", 0), directory: folder.path, fileSystem: RealFileSystem(),
+            partition: TopicPartition("t", 0), directory: directory.path, fileSystem: RealFileSystem(),
             configuration: LogConfiguration(), isClean: false, recoveryPoint: log.recoveryPoint)
         #expect(try loader.load().epochs == log.epochs)
     }
 
-    @Test func `without room for a snapshot the records can be made durable, unless their own sync fails`() throws {
+    @Test func `records can be synced even without disk space for a snapshot`() throws {
         let log = try open()
         let long = String(repeating: "x", count: 200)
         #expect(try append([[long], [long]], to: log))
@@ -325,10 +327,10 @@ private final class FailingFile: File {
     }
 
     @Test(arguments: ["sync", "syncDirectory"])
-    func `the first failed sync takes the folder offline, and nothing is tried in it any more`(operation: String) throws {
-        let told = Told()
-        let logs = try LogFolder(folder.path, FailingFileSystem(failures: failures))
-        logs.health.onFailure { told.add($0) }
+    func `the first failed sync takes the directory offline and stops its I/O`(operation: String) throws {
+        let reported = ReportedStorageErrors()
+        let logs = try LogDirectory(directory.path, fileSystem: FailingFileSystem(failures: failures))
+        logs.health.onFailure { reported.add($0) }
         let id = TopicPartition("t", 0)
         try logs.createPartitions([id], topicId: Uuid(high: 0, low: 9))
         var loader = LogLoader(
@@ -338,10 +340,10 @@ private final class FailingFile: File {
         #expect(try append([["a"]], to: log))
         failures.fail(operation, .notSynced)
         #expect(throws: StorageError.self) { try log.sync() }
-        #expect(logs.health.isOffline && told.all.count == 1)
+        #expect(logs.health.isOffline && reported.all.count == 1)
         #expect(throws: StorageError.self) { try log.sync() }
         #expect(try !append([["b"]], to: log))
-        #expect(throws: StorageError.self) { try logs.write { LogFolder.Checkpoints() } }
+        #expect(throws: StorageError.self) { try logs.write { LogDirectory.Checkpoints() } }
         #expect(log.recoveryPoint == Offset(0))
     }
 }

@@ -1,4 +1,5 @@
-// One bit of a sealed segment is not what was written: it is found before it is served, named, and nothing else suffers.
+// Tests that a flipped bit in a sealed segment is detected and reported before it is served, and affects no other
+// batch.
 
 import Basics
 import Bytes
@@ -18,7 +19,7 @@ import Testing
         var bytes: [UInt8]
     }
 
-    private let folder = Folder()
+    private let folder = Directory()
     private var directory: String { folder.path + "/t-0" }
 
     private func configuration() -> LogConfiguration {
@@ -28,7 +29,8 @@ import Testing
         return configuration
     }
 
-    /// Several segments with batches of many sizes under two leaders, closed in order. Answers what the sealed ones hold.
+    /// Writes several segments with varied batch sizes in two leader epochs and closes the log. Returns the batches of
+    /// the sealed segments.
     private func write(_ random: inout SeededRandom) throws -> [Written] {
         let log = try openLog(directory, configuration()).log
         for index in 0..<90 {
@@ -56,21 +58,21 @@ import Testing
     }
 
     private func flip(_ path: String, _ position: Int, _ bit: Int) throws {
-        let file = try RealFileSystem().open(path, .update)
+        let file = try RealFileSystem().open(path, mode: .update)
         let byte = try file.read(at: position, count: 1)[0]
         try file.write([ByteSlice([byte ^ UInt8(1 << bit)])], at: position)
     }
 
-    /// What a consumer that goes on behind each damage meets: whole batches, and the damages.
+    /// Reads like a consumer that skips corrupt ranges. Returns the intact batches and the corrupt ranges.
     private func consume(
-        _ log: PartitionLog, from start: Offset, countMax: Int
+        _ log: PartitionLog, from start: Offset, maxCount: Int
     ) throws -> (batches: [RecordBatch], damages: [(damage: Damage, path: String)]) {
         var batches: [RecordBatch] = []
         var damages: [(damage: Damage, path: String)] = []
         var next = start
         while next < log.endOffset {
             do {
-                let read = try log.read(from: next, limit: log.endOffset, countMax: countMax, wholeFirst: true)
+                let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
                 let region = try #require(read.region)
                 let file = try #require(region.source as? any File)
                 let before = next
@@ -88,7 +90,7 @@ import Testing
         return (batches, damages)
     }
 
-    @Test func `each of 1,000 flipped bits is found and named, never served, and never the end of the log`() throws {
+    @Test func `each of 1,000 flipped bits is reported, is never served, and truncates nothing`() throws {
         var random = SeededRandom(seed: 77)
         let written = try write(&random)
         let sealedEnd = try #require(written.last).header.nextOffset
@@ -96,14 +98,14 @@ import Testing
             let victim = try #require(written.randomElement(using: &random))
             let position = Int.random(in: victim.range, using: &random)
             let bit = Int.random(in: 0..<8, using: &random)
-            // At rest before the start, or later, when nothing was read yet.
+            // Flip the bit either before startup or between startup and the first read.
             let isBefore = round % 2 == 0
             if isBefore { try flip(victim.path, position, bit) }
             let log = try openLog(directory, configuration()).log
             if !isBefore { try flip(victim.path, position, bit) }
             let isFromStart = round % 3 != 0
             let start = isFromStart ? .zero : victim.header.baseOffset
-            let found = try consume(log, from: start, countMax: [1, 700, 5_000, 1 << 20][round % 4])
+            let found = try consume(log, from: start, maxCount: [1, 700, 5_000, 1 << 20][round % 4])
             let place = "round \(round): bit \(bit) of byte \(position - victim.range.lowerBound) of \(victim.header)"
             #expect(found.damages.count == 1, "\(place)")
             let damage = try #require(found.damages.first)
@@ -118,23 +120,23 @@ import Testing
         }
     }
 
-    @Test func `a damaged place stays known, and appends go on`() throws {
+    @Test func `a corrupt range is remembered and appends continue`() throws {
         var random = SeededRandom(seed: 3)
         let written = try write(&random)
         let victim = written[5]
         try flip(victim.path, victim.range.upperBound - 1, 0)
         let log = try openLog(directory, configuration()).log
-        #expect(try consume(log, from: .zero, countMax: 1 << 20).damages.count == 1)
-        // Whatever the disk says later: it cannot be trusted at this place.
+        #expect(try consume(log, from: .zero, maxCount: 1 << 20).damages.count == 1)
+        // The range stays untrusted even if the disk later returns the correct bytes.
         try flip(victim.path, victim.range.upperBound - 1, 0)
-        #expect(try consume(log, from: .zero, countMax: 1 << 20).damages.count == 1)
+        #expect(try consume(log, from: .zero, maxCount: 1 << 20).damages.count == 1)
         let end = log.endOffset
         _ = try log.append([try makeBatch(["new"])], epoch: 50)
         #expect(log.endOffset == end + 1)
-        #expect(try consume(log, from: end, countMax: 100).batches.count == 1)
+        #expect(try consume(log, from: end, maxCount: 100).batches.count == 1)
     }
 
-    @Test func `a look-up by time that would need a damaged batch names it`() throws {
+    @Test func `a timestamp lookup reports a corrupt batch that it needs`() throws {
         var random = SeededRandom(seed: 4)
         let written = try write(&random)
         let victim = written[7]
@@ -154,7 +156,7 @@ import Testing
                 == later.header.baseOffset)
     }
 
-    @Test func `an entry of an index that the log does not bear out is passed over`() throws {
+    @Test func `an index entry that does not match the log is skipped`() throws {
         var random = SeededRandom(seed: 5)
         let written = try write(&random)
         let path = String(written[0].path.dropLast(3)) + "index"
@@ -166,7 +168,7 @@ import Testing
             let log = try openLog(directory, configuration()).log
             for batch in written.prefix(30) {
                 let read = try log.read(
-                    from: batch.header.lastOffset, limit: log.endOffset, countMax: 1, wholeFirst: true)
+                    from: batch.header.lastOffset, limit: log.endOffset, maxCount: 1, wholeFirst: true)
                 let region = try #require(read.region)
                 #expect(
                     region.position == batch.range.lowerBound,

@@ -5,11 +5,11 @@ import Reactor
 import Records
 import Testing
 
-@Suite struct GoldenFolderTests {
-    @Test func `indexes rebuilt from a log of Kafka are those that Kafka wrote`() throws {
-        let folder = Folder()
+@Suite struct GoldenDirectoryTests {
+    @Test func `indexes rebuilt from a Kafka log match Kafka's own`() throws {
+        let folder = Directory()
         let data = try folder.unpack("data-clean")
-        let logs = try LogFolder(data, RealFileSystem())
+        let logs = try LogDirectory(data, fileSystem: RealFileSystem())
         var compared = 0
         for partition in try logs.partitions()
         where !partition.topic.hasPrefix("compact") && partition.topic != "__cluster_metadata" {
@@ -22,7 +22,7 @@ import Testing
                 configuration: configuration, isClean: true, recoveryPoint: .zero)
             let log = try loader.load()
             try log.close()
-            let active = SegmentFiles.name(log.view.active.base, .timeIndex)
+            let active = SegmentFiles.name(log.view.active.base, kind: .timeIndex)
             for (name, bytes) in written.sorted(by: { $0.key < $1.key }) {
                 let rebuilt = try Data(contentsOf: URL(fileURLWithPath: directory + "/" + name))
                 if name == active {
@@ -38,10 +38,10 @@ import Testing
         #expect(compared > 100)
     }
 
-    @Test func `a check finds no fault in a folder that Kafka left`() throws {
-        let folder = Folder()
-        let data = try folder.unpack("data-clean")
-        let check = try FolderCheck(data, RealFileSystem(), isOnline: false)
+    @Test func `a directory written by Kafka passes the check`() throws {
+        let directory = Directory()
+        let data = try directory.unpack("data-clean")
+        let check = try DirectoryCheck(data, fileSystem: RealFileSystem(), isOnline: false)
         #expect(check.findings == [] && check.isClean)
         for partition in try check.partitions() {
             let report = try check.check(partition)
@@ -65,13 +65,13 @@ import Testing
         Set(stride(from: 0, to: index.count, by: TimeIndex.entrySize).map { index[$0..<$0 + TimeIndex.entrySize] })
     }
 
-    @Test func `a folder that Kafka left opens as it says itself`() throws {
-        let folder = Folder()
-        let data = try folder.unpack("data-clean")
-        let logs = try LogFolder(data, RealFileSystem())
+    @Test func `a directory written by Kafka loads consistently with its checkpoints`() throws {
+        let directory = Directory()
+        let data = try directory.unpack("data-clean")
+        let logs = try LogDirectory(data, fileSystem: RealFileSystem())
         #expect(logs.isClean)
         #expect(logs.previousBrokerEpoch == 385)
-        let identity = try #require(try MetaProperties(reading: data, RealFileSystem()))
+        let identity = try #require(try MetaProperties(reading: data, fileSystem: RealFileSystem()))
         #expect(identity.clusterId == "GoldenDataAAAAAAAAAAAA")
         let checkpoints = try logs.readCheckpoints()
         #expect(checkpoints.highWatermarks.count == 44)
@@ -83,10 +83,10 @@ import Testing
         }
     }
 
-    @Test func `a folder in use by another opens not`() throws {
-        let folder = Folder()
-        let first = try LogFolder(folder.path, RealFileSystem())
-        #expect(throws: StorageError.self) { try LogFolder(folder.path, RealFileSystem()) }
-        #expect(try first.holdsOnly([], []))
+    @Test func `a locked directory cannot be opened`() throws {
+        let directory = Directory()
+        let first = try LogDirectory(directory.path, fileSystem: RealFileSystem())
+        #expect(throws: StorageError.self) { try LogDirectory(directory.path, fileSystem: RealFileSystem()) }
+        #expect(try first.holdsOnly([], directories: []))
     }
 }

@@ -1,4 +1,4 @@
-// Where epochs end, as followers and as readers ask for it, and how a start finds them.
+// Tests leader epoch end offset lookups and the recovery of epochs at startup.
 
 import Basics
 import Log
@@ -11,7 +11,7 @@ import Testing
         return epochs
     }
 
-    @Test func `an epoch before all of the log ends where the first begins`() throws {
+    @Test func `an epoch older than the log ends where the first epoch begins`() throws {
         let epochs = Self.epochs((3, 10), (5, 20))
         let before = try #require(epochs.endOffset(for: LeaderEpoch(1), end: Offset(30)))
         #expect(before.epoch == LeaderEpoch(1) && before.end == Offset(10))
@@ -21,25 +21,25 @@ import Testing
     }
 
     @Test func `a batch in which the log starts keeps its epoch`() throws {
-        let folder = Folder()
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.indexIntervalBytes = 0
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         _ = try log.append([try makeBatch(["a", "b", "c"])], epoch: 1)
         _ = try log.append([try makeBatch(["d", "e", "f"])], epoch: 2)
         try log.close()
-        let again = try openLog(folder.path, configuration, startOffset: Offset(4)).log
+        let again = try openLog(directory.path, configuration, startOffset: Offset(4)).log
         #expect(again.epochs == Self.epochs((1, 0), (2, 3)))
         #expect(try readAll(again, from: Offset(4)) == ["e", "f"])
     }
 
-    @Test func `an epoch without records gives way to that of the batch in which the log starts`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+    @Test func `an empty epoch is replaced by the epoch of the batch at the log start`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         log.beginEpoch(LeaderEpoch(3))
         try log.close()
         _ = try log.append([try makeBatch(["a", "b", "c"])], epoch: 6)
-        let again = try openLog(folder.path, isClean: false, startOffset: Offset(1)).log
+        let again = try openLog(directory.path, isClean: false, startOffset: Offset(1)).log
         #expect(again.epochs == Self.epochs((6, 1)))
         #expect(try readAll(again, from: Offset(1)) == ["b", "c"])
     }

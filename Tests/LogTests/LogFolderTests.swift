@@ -1,4 +1,4 @@
-// What a node's folders say of its last stop, together.
+// Tests the clean shutdown markers and checkpoints of log directories.
 
 import Basics
 import Foundation
@@ -6,10 +6,10 @@ import Log
 import Reactor
 import Testing
 
-@Suite struct LogFolderTests {
-    /// Two folders whose last users ended in order under these broker epochs, or did not.
-    private func end(_ epochs: Int64?...) throws -> Int64? {
-        let root = Folder()
+@Suite struct LogDirectoryTests {
+    /// Returns the clean shutdown epoch of directories whose markers hold `epochs`. Nil means no marker.
+    private func shutdownEpoch(_ epochs: Int64?...) throws -> Int64? {
+        let root = Directory()
         let paths = epochs.indices.map { root.path + "/\($0)" }
         for (path, epoch) in zip(paths, epochs) {
             try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
@@ -17,23 +17,23 @@ import Testing
             let note = Data("{\"version\":0,\"brokerEpoch\":\(epoch)}".utf8)
             try note.write(to: URL(fileURLWithPath: path + "/.kafka_cleanshutdown"))
         }
-        return LogFolder.cleanShutdownEpoch(of: try paths.map { try LogFolder($0, RealFileSystem()) })
+        return LogDirectory.cleanShutdownEpoch(of: try paths.map { try LogDirectory($0, fileSystem: RealFileSystem()) })
     }
 
-    @Test func `a stop was in order if all folders took note of the same one`() throws {
-        #expect(try end(7, 7) == 7)
-        #expect(try end(7, nil) == nil && end(nil, 7) == nil && end(nil, nil) == nil)
-        #expect(try end(7, 8) == nil, "one of them was away when the node stopped last")
-        #expect(try end() == nil)
+    @Test func `a shutdown is clean only if all directories record the same broker epoch`() throws {
+        #expect(try shutdownEpoch(7, 7) == 7)
+        #expect(try shutdownEpoch(7, nil) == nil && shutdownEpoch(nil, 7) == nil && shutdownEpoch(nil, nil) == nil)
+        #expect(try shutdownEpoch(7, 8) == nil, "one of them was away when the node stopped last")
+        #expect(try shutdownEpoch() == nil)
     }
 
-    @Test func `what a crash left of a checkpoint goes at the start`() throws {
-        let root = Folder()
+    @Test func `a temporary checkpoint left by a crash is removed at startup`() throws {
+        let root = Directory()
         let left = root.path + "/cleaner-offset-checkpoint.tmp"
         try Data("0\n1\nord".utf8).write(to: URL(fileURLWithPath: left))
-        let folder = try LogFolder(root.path, RealFileSystem())
-        #expect(try folder.readCheckpoints().cleanedOffsets.isEmpty)
-        try folder.clearCleanShutdownMarker()
+        let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
+        #expect(try directory.readCheckpoints().cleanedOffsets.isEmpty)
+        try directory.clearCleanShutdownMarker()
         #expect(!FileManager.default.fileExists(atPath: left))
     }
 
@@ -43,24 +43,24 @@ import Testing
     ]
 
     @Test(arguments: checkpoints)
-    func `a checkpoint that cannot be read costs only what it said, and is kept`(name: String) throws {
-        let root = Folder()
+    func `an unreadable checkpoint is backed up and does not affect the others`(name: String) throws {
+        let root = Directory()
         let id = TopicPartition("orders", 0)
-        var written = LogFolder.Checkpoints()
+        var written = LogDirectory.Checkpoints()
         written.recoveryPoints[id] = Offset(9)
         written.highWatermarks[id] = Offset(8)
         written.startOffsets[id] = Offset(2)
         do {
-            let folder = try LogFolder(root.path, RealFileSystem())
-            try folder.write { written }
-            try folder.writeCleaned { OffsetCheckpoint([id: Offset(4)]) }
-            try folder.writeCleanShutdownMarker(brokerEpoch: 7, shapes: [:])
+            let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
+            try directory.write { written }
+            try directory.writeCleaned { OffsetCheckpoint([id: Offset(4)]) }
+            try directory.writeCleanShutdownMarker(brokerEpoch: 7, shapes: [:])
         }
         let path = root.path + "/" + name
         for content in ["0\n1\norders 0", "", "0\n1\norders 0 x y z\n", "0\n1\norders 0 \(Int64.max)\n"] {
             try Data(content.utf8).write(to: URL(fileURLWithPath: path))
-            let folder = try LogFolder(root.path, RealFileSystem())
-            let found = try folder.readCheckpoints()
+            let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
+            let found = try directory.readCheckpoints()
             let file = try #require(found.unreadable.first)
             #expect(found.unreadable.count == 1 && file.name == name)
             #expect(found.recoveryPoints == (name.hasPrefix("recovery") ? [:] : [id: Offset(9)]))
@@ -68,52 +68,61 @@ import Testing
             #expect(found.highWatermarks == (name.hasPrefix("replication") ? [:] : [id: Offset(8)]))
             #expect(found.startOffsets == (name.hasPrefix("log-start") ? [:] : [id: Offset(2)]))
             #expect(found.cleanedOffsets == (name.hasPrefix("cleaner") ? [:] : [id: Offset(4)]))
-            let kept = try folder.keep(file)
+            let kept = try directory.keep(file)
             #expect(try Data(contentsOf: URL(fileURLWithPath: kept)) == Data(content.utf8))
-            #expect(try folder.keep(file) == kept, "the same content is kept once")
+            #expect(try directory.keep(file) == kept, "the same content is kept once")
         }
     }
 
     @Test(arguments: ["-1", "3", "9223372036854775807", "some"])
-    func `a checkpoint that has not as many entries as it says is refused`(count: String) throws {
-        let root = Folder()
+    func `a checkpoint with a wrong entry count is rejected`(count: String) throws {
+        let root = Directory()
         let path = root.path + "/checkpoint"
         try Data("0\n\(count)\norders 0 12\n".utf8).write(to: URL(fileURLWithPath: path))
-        #expect(throws: StorageError.malformed(path: path, reason: "the file has fewer entries than its second line says")) {
-            try OffsetCheckpoint(reading: path, RealFileSystem())
+        #expect(
+            throws: StorageError.malformed(path: path, reason: "the file has fewer entries than its second line says")
+        ) {
+            try OffsetCheckpoint(reading: path, fileSystem: RealFileSystem())
         }
     }
 
-    @Test func `entries of a deleted topic do not count for a new one of its name`() throws {
-        let root = Folder()
-        let (orders, bills) = (TopicPartition("orders", 0), TopicPartition("bills", 3))
-        let (former, current, other) = (Uuid(high: 1, low: 1), Uuid(high: 1, low: 2), Uuid(high: 1, low: 3))
-        var written = LogFolder.Checkpoints()
-        (written.recoveryPoints, written.highWatermarks) = ([orders: Offset(9), bills: Offset(5)], [orders: Offset(9)])
-        (written.startOffsets, written.topicIds) = ([orders: Offset(2)], ["orders": former, "bills": other])
-        let folder = try LogFolder(root.path, RealFileSystem())
-        try folder.write { written }
-        try folder.writeCleaned { OffsetCheckpoint([orders: Offset(4)], topicIds: ["orders": former]) }
-        let found = try folder.readCheckpoints { ["orders": current, "bills": other][$0] }
+    @Test func `entries of a deleted topic do not apply to a recreated topic`() throws {
+        let root = Directory()
+        let orders = TopicPartition("orders", 0)
+        let bills = TopicPartition("bills", 3)
+        let former = Uuid(high: 1, low: 1)
+        let current = Uuid(high: 1, low: 2)
+        let other = Uuid(high: 1, low: 3)
+        var written = LogDirectory.Checkpoints()
+        written.recoveryPoints = [orders: Offset(9), bills: Offset(5)]
+        written.highWatermarks = [orders: Offset(9)]
+        written.startOffsets = [orders: Offset(2)]
+        written.topicIds = ["orders": former, "bills": other]
+        let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
+        try directory.write { written }
+        try directory.writeCleaned { OffsetCheckpoint([orders: Offset(4)], topicIds: ["orders": former]) }
+        let found = try directory.readCheckpoints { ["orders": current, "bills": other][$0] }
         #expect(found.recoveryPoints == [bills: Offset(5)] && found.highWatermarks == [:])
         #expect(found.startOffsets == [:] && found.cleanedOffsets == [:])
-        #expect(try folder.readCheckpoints { ["orders": former][$0] }.recoveryPoints == written.recoveryPoints)
-        #expect(try folder.readCheckpoints { _ in nil }.recoveryPoints == written.recoveryPoints, "the topics are not known yet")
+        #expect(try directory.readCheckpoints { ["orders": former][$0] }.recoveryPoints == written.recoveryPoints)
+        #expect(
+            try directory.readCheckpoints { _ in nil }.recoveryPoints == written.recoveryPoints,
+            "the topics are not known yet")
     }
 
-    @Test func `a checkpoint with topic ids has the lines of Kafka's format, and one without them counts by name`() throws {
-        let root = Folder()
+    @Test func `topic IDs fit Kafka's checkpoint format and are optional`() throws {
+        let root = Directory()
         let path = root.path + "/checkpoint"
         let id = try #require(Uuid("81GDrX5ARUeXAvIvU88V0Q"))
         let written = OffsetCheckpoint(
             [TopicPartition("orders", 1): Offset(77), TopicPartition("orders", 0): Offset(1234)],
             topicIds: ["orders": id, "bills": .metadataTopic])
-        try written.write(to: "checkpoint", in: root.path, RealFileSystem())
+        try written.write(to: "checkpoint", in: root.path, fileSystem: RealFileSystem())
         let text = "0\n3\norders 0 1234\norders 1 77\norders:81GDrX5ARUeXAvIvU88V0Q 0 0\n"
         #expect(try String(contentsOfFile: path, encoding: .utf8) == text)
-        #expect(try OffsetCheckpoint(reading: path, RealFileSystem()) == written)
+        #expect(try OffsetCheckpoint(reading: path, fileSystem: RealFileSystem()) == written)
         try Data("0\n1\norders 0 12\n".utf8).write(to: URL(fileURLWithPath: path))
-        let kafka = try #require(try OffsetCheckpoint(reading: path, RealFileSystem()))
+        let kafka = try #require(try OffsetCheckpoint(reading: path, fileSystem: RealFileSystem()))
         #expect(kafka.offsets == [TopicPartition("orders", 0): Offset(12)] && kafka.topicIds == [:])
     }
 }

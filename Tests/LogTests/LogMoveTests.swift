@@ -1,4 +1,4 @@
-// A log that goes on in another folder with a copy of itself.
+// Tests moving a log to another directory by switching to a copy.
 
 import Basics
 import Bytes
@@ -18,10 +18,10 @@ import Testing
         return settings
     }
 
-    /// Copies what `copy` lacks of `log`, in steps of about `countMax` bytes.
-    private static func copy(_ log: PartitionLog, to copy: PartitionLog, countMax: Int = 150) throws {
+    /// Copies what `copy` lacks of `log`, in steps of about `maxCount` bytes.
+    private static func copy(_ log: PartitionLog, to copy: PartitionLog, maxCount: Int = 150) throws {
         while true {
-            let batches = try log.batches(from: copy.endOffset, countMax: countMax)
+            let batches = try log.batches(from: copy.endOffset, maxCount: maxCount)
             guard !batches.isEmpty else { return }
             var plan = copy.planReplicated(batches, at: Instant(nanoseconds: 0))
             try copy.write(&plan)
@@ -31,26 +31,31 @@ import Testing
 
     private static func numbers(_ range: Range<Int>) -> [String] { range.map { "value \($0)" } }
 
-    @Test func `reads and appends go on where the copy is, and a restart finds the same there`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path + "/a", Self.settings).log
-        for start in stride(from: 0, to: 60, by: 3) { _ = try log.append([makeBatch(Self.numbers(start..<start + 3))], epoch: 2) }
-        let (from, to) = (folder.path + "/b-future", folder.path + "/b")
+    @Test func `a moved log supports reads, appends and a restart`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path + "/a", Self.settings).log
+        for start in stride(from: 0, to: 60, by: 3) {
+            _ = try log.append([makeBatch(Self.numbers(start..<start + 3))], epoch: 2)
+        }
+        let from = directory.path + "/b-future"
+        let to = directory.path + "/b"
         let copy = try openLog(from, Self.settings).log
         try Self.copy(log, to: copy)
         #expect(copy.view.segments.count > 2 && copy.endOffset == log.endOffset)
         let reader = log.view
         try copy.close()
         try log.move { () throws(StorageError) in
-            try? FileManager.default.moveItem(atPath: folder.path + "/a", toPath: folder.path + "/a-delete")
+            try? FileManager.default.moveItem(atPath: directory.path + "/a", toPath: directory.path + "/a-delete")
             try? FileManager.default.moveItem(atPath: from, toPath: to)
             return try Self.open(to)
         }
         #expect(log.directory == to && log.recoveryPoint == Offset(60))
         #expect(try readAll(log) == Self.numbers(0..<60))
-        // Whoever read the former files has them open.
+        // Existing readers keep the old files open.
         for segment in reader.segments { #expect(try segment.file().size() > 0) }
-        for start in stride(from: 60, to: 90, by: 3) { _ = try log.append([makeBatch(Self.numbers(start..<start + 3))], epoch: 3) }
+        for start in stride(from: 60, to: 90, by: 3) {
+            _ = try log.append([makeBatch(Self.numbers(start..<start + 3))], epoch: 3)
+        }
         #expect(try readAll(log) == Self.numbers(0..<90))
         #expect(log.epochs.entries.map(\.start) == [Offset(0), Offset(60)])
         try log.close()
@@ -69,17 +74,17 @@ import Testing
         }
     }
 
-    @Test func `what is known of producers and of deletions stays, and compaction begins anew`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path + "/a", Self.settings).log
+    @Test func `a move keeps producer state and the start offset and resets compaction`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path + "/a", Self.settings).log
         for sequence in Int32(0)..<30 { _ = try log.append([makeBatch(["v"], producer: (7, 0, sequence))]) }
-        let copy = try openLog(folder.path + "/b", Self.settings).log
+        let copy = try openLog(directory.path + "/b", Self.settings).log
         try Self.copy(log, to: copy)
         try copy.close()
         log.recordCompacted(below: Offset(10))
         log.pauseCompaction(true)
         log.advanceStart(to: Offset(12))
-        try log.move { () throws(StorageError) in try Self.open(folder.path + "/b") }
+        try log.move { () throws(StorageError) in try Self.open(directory.path + "/b") }
         #expect(log.startOffset == Offset(12) && log.compaction.cleaned == nil && !log.compaction.isPaused)
         guard case .duplicate = try log.append([makeBatch(["v"], producer: (7, 0, 29))])[0].verdict else {
             Issue.record("the batch was not known any more")
@@ -91,14 +96,14 @@ import Testing
         }
     }
 
-    @Test func `a move that fails leaves the log as it was, and one that is on its way out is not moved`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path + "/a", Self.settings).log
+    @Test func `a failed move leaves the log unchanged, and a closing log is not moved`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path + "/a", Self.settings).log
         _ = try log.append([makeBatch(Self.numbers(0..<5))])
         let failure = StorageError.malformed(path: "copy", reason: "is none")
         #expect(throws: failure) { try log.move { () throws(StorageError) in throw failure } }
         _ = try log.append([makeBatch(Self.numbers(5..<9))])
-        #expect(try readAll(log) == Self.numbers(0..<9) && log.directory == folder.path + "/a")
+        #expect(try readAll(log) == Self.numbers(0..<9) && log.directory == directory.path + "/a")
         log.endMaintenance()
         #expect(throws: StorageError.closed) {
             try log.move { () throws(StorageError) in
@@ -108,14 +113,14 @@ import Testing
         }
     }
 
-    @Test func `pieces of a log are whole batches, from any offset on`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path + "/a", Self.settings).log
+    @Test func `copied chunks are whole batches at any start offset`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path + "/a", Self.settings).log
         for start in stride(from: 0, to: 60, by: 3) { _ = try log.append([makeBatch(Self.numbers(start..<start + 3))]) }
         for offset in Int64(0)..<60 {
-            let first = try #require(try log.batches(from: Offset(offset), countMax: 1).first)
+            let first = try #require(try log.batches(from: Offset(offset), maxCount: 1).first)
             #expect(first.header.baseOffset <= Offset(offset) && first.header.lastOffset >= Offset(offset))
         }
-        #expect(try log.batches(from: Offset(60), countMax: 1000).isEmpty)
+        #expect(try log.batches(from: Offset(60), maxCount: 1000).isEmpty)
     }
 }

@@ -1,4 +1,4 @@
-// Each kind of damage to a data folder: found with its place, repaired in either way, and opened again.
+// Tests that each kind of corruption in a log directory is located and repaired, and that the log then reopens.
 
 import Basics
 import Bytes
@@ -10,7 +10,7 @@ import Records
 import Testing
 
 @Suite struct LogRepairTests {
-    private let folder = Folder()
+    private let folder = Directory()
     private let files = RealFileSystem()
     private let partition = TopicPartition("t", 0)
     private var directory: String { folder.path + "/t-0" }
@@ -22,18 +22,19 @@ import Testing
         return configuration
     }
 
-    /// 40 records in as many batches and several segments, some of a producer, with everything that an orderly stop leaves.
+    /// Writes 40 single-record idempotent batches across several segments, and the files of a clean shutdown.
     private func write() throws -> PartitionLog {
         let log = try openLog(directory, configuration()).log
         log.beginEpoch(LeaderEpoch(0))
         for index in 0..<40 {
             let value = "\(index) " + String(repeating: "v", count: 300)
-            let batch = try makeBatch([value], timestamp: Int64(index + 1), producer: (id: 5, epoch: 0, sequence: Int32(index)))
+            let batch = try makeBatch(
+                [value], timestamp: Int64(index + 1), producer: (id: 5, epoch: 0, sequence: Int32(index)))
             _ = try log.append([batch])
         }
         try log.close()
-        let logs = try LogFolder(folder.path, files)
-        var checkpoints = LogFolder.Checkpoints()
+        let logs = try LogDirectory(folder.path, fileSystem: files)
+        var checkpoints = LogDirectory.Checkpoints()
         checkpoints.recoveryPoints[partition] = log.endOffset
         checkpoints.highWatermarks[partition] = log.endOffset
         try logs.write { checkpoints }
@@ -42,32 +43,32 @@ import Testing
     }
 
     private func check() throws -> LogReport {
-        try FolderCheck(folder.path, files, isOnline: false).check(partition)
+        try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).check(partition)
     }
 
     private func flip(_ path: String, _ position: Int) throws {
-        let file = try files.open(path, .update)
+        let file = try files.open(path, mode: .update)
         try file.write([ByteSlice([try file.read(at: position, count: 1)[0] ^ 1])], at: position)
     }
 
     @discardableResult
     private func repair(_ mode: LogRepair.Mode?, _ fileSystem: any FileSystem = RealFileSystem()) throws -> Offset {
-        try LogRepair.finishInterrupted(directory, fileSystem)
-        let checked = try FolderCheck(folder.path, fileSystem, isOnline: false)
+        try LogRepair.finishInterrupted(directory, fileSystem: fileSystem)
+        let checked = try DirectoryCheck(folder.path, fileSystem: fileSystem, isOnline: false)
         let report = try checked.check(partition)
-        var repair = LogRepair(directory, fileSystem, report, configuration: configuration())
+        var repair = LogRepair(directory, fileSystem: fileSystem, report: report, configuration: configuration())
         let isDamaged = report.findings.contains { $0.damage != nil }
         let end = try repair.run(isDamaged ? mode : nil)
         try checked.writeCheckpoints([partition: end])
         return end
     }
 
-    /// The numbers of the records that a reader meets.
+    /// Returns the numbers of all readable records.
     private func numbers(_ log: PartitionLog) throws -> [Int] {
         var found: [Int] = []
         var next = log.startOffset
         while next < log.endOffset {
-            let read = try log.read(from: next, limit: log.endOffset, countMax: 2_000, wholeFirst: true)
+            let read = try log.read(from: next, limit: log.endOffset, maxCount: 2_000, wholeFirst: true)
             let region = try #require(read.region)
             let file = try #require(region.source as? any File)
             for batch in RecordBatchSequence(try file.read(at: region.position, count: region.count)) {
@@ -82,11 +83,11 @@ import Testing
         return found
     }
 
-    /// The log as a start finds it, after an orderly stop and after a crash.
+    /// Verifies the log after both a clean shutdown and a crash.
     private func expectOpens(_ wanted: [Int], end: Offset) throws {
         #expect(try check().findings == [])
         for isClean in [true, false] {
-            let points = try LogFolder(folder.path, files).readCheckpoints().recoveryPoints
+            let points = try LogDirectory(folder.path, fileSystem: files).readCheckpoints().recoveryPoints
             let log = try openLog(
                 directory, configuration(), isClean: isClean, recoveryPoint: points[partition] ?? .zero
             ).log
@@ -95,7 +96,7 @@ import Testing
         }
     }
 
-    @Test func `a whole folder has no fault`() throws {
+    @Test func `an intact directory has no findings`() throws {
         _ = try write()
         let report = try check()
         #expect(report.findings == [])
@@ -103,9 +104,10 @@ import Testing
     }
 
     @Test(arguments: [0, 1, 7, 20])
-    func `a damaged batch is named with what is good behind it, and taken out`(number: Int) throws {
+    func `a corrupt batch is reported with the record count after it, and removed`(number: Int) throws {
         let log = try write()
-        let found = try #require(try log.read(from: Offset(Int64(number)), limit: Offset(40), countMax: 1, wholeFirst: true).region)
+        let found = try #require(
+            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
         let path = try #require(found.source as? any File).path
         let damaged = try #require(found.source as? any File).read(at: found.position, count: found.count)
         try flip(path, found.position + 80)
@@ -113,15 +115,16 @@ import Testing
         #expect(finding.kind == .damagedBatch && finding.path == path && finding.position == found.position)
         #expect(finding.offset == Offset(Int64(number)) && finding.recordsAfter == 39 - number)
         try repair(.dropDamaged)
-        let kept = try files.open("\(path).\(found.position).damaged", .read)
+        let kept = try files.open("\(path).\(found.position).damaged", mode: .read)
         #expect(try kept.size() == damaged.count)
         try expectOpens((0..<40).filter { $0 != number }, end: Offset(40))
     }
 
     @Test(arguments: [0, 7, 20])
-    func `a damaged log is cut before the damage, and what was cut is kept`(number: Int) throws {
+    func `truncation at a corrupt batch backs up the removed data`(number: Int) throws {
         let log = try write()
-        let found = try #require(try log.read(from: Offset(Int64(number)), limit: Offset(40), countMax: 1, wholeFirst: true).region)
+        let found = try #require(
+            try log.read(from: Offset(Int64(number)), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
         let path = try #require(found.source as? any File).path
         let sizes = log.segmentSizes.reduce(0) { $0 + $1.size }
         try flip(path, found.position + 80)
@@ -131,25 +134,28 @@ import Testing
             .reduce(0) { $0 + (try files.attributes(directory + "/" + $1)?.size ?? 0) }
         #expect(saved == sizes, "no byte is lost")
         try expectOpens(Array(0..<number), end: Offset(Int64(number)))
-        #expect(try LogFolder(folder.path, files).readCheckpoints().highWatermarks[partition] == Offset(Int64(number)))
+        #expect(
+            try LogDirectory(folder.path, fileSystem: files).readCheckpoints().highWatermarks[partition]
+                == Offset(Int64(number)))
     }
 
     @Test(arguments: [SegmentFileKind.offsetIndex, .timeIndex])
-    func `a wrong index is named and made anew`(kind: SegmentFileKind) throws {
+    func `a corrupt index is reported and rebuilt`(kind: SegmentFileKind) throws {
         let log = try write()
         let path = log.view.segments[1].path(kind)
-        let whole = try CheckpointFile.content(path, files)?.array
+        let whole = try CheckpointFile.content(path, fileSystem: files)?.array
         try flip(path, 7)
         let finding = try #require(try check().findings.first)
         #expect(finding.path == path && !finding.isLoss)
         try repair(nil)
-        #expect(try CheckpointFile.content(path, files)?.array == whole)
+        #expect(try CheckpointFile.content(path, fileSystem: files)?.array == whole)
         try expectOpens(Array(0..<40), end: Offset(40))
     }
 
-    @Test func `an offset that no index can name is a damage, and taken out`() throws {
+    @Test func `a batch with an unindexable offset is removed as corrupt`() throws {
         let log = try write()
-        let found = try #require(try log.read(from: Offset(39), limit: Offset(40), countMax: 1, wholeFirst: true).region)
+        let found = try #require(
+            try log.read(from: Offset(39), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
         let path = try #require(found.source as? any File).path
         // One of the higher bits of the base offset, which the checksum does not cover.
         try flip(path, found.position + 2)
@@ -159,43 +165,43 @@ import Testing
         try expectOpens(Array(0..<39), end: Offset(39))
     }
 
-    @Test func `a missing index, a broken snapshot and broken checkpoints are named and made anew`() throws {
+    @Test func `a missing index, corrupt snapshot and corrupt checkpoints are rebuilt`() throws {
         let log = try write()
         try files.remove(log.view.segments[0].path(.timeIndex))
         let snapshot = try #require(try files.entries(directory).map(\.name).last { $0.hasSuffix(".snapshot") })
         try flip(directory + "/" + snapshot, 8)
         let epochs = directory + "/" + LeaderEpochs.fileName
-        try files.open(epochs, .replace).write([ByteSlice(Array("0\n7\n".utf8))], at: 0)
+        try files.open(epochs, mode: .replace).write([ByteSlice(Array("0\n7\n".utf8))], at: 0)
         let points = folder.path + "/recovery-point-offset-checkpoint"
-        try files.open(points, .replace).write([ByteSlice(Array("0\n1\nt 0".utf8))], at: 0)
+        try files.open(points, mode: .replace).write([ByteSlice(Array("0\n1\nt 0".utf8))], at: 0)
         let kinds = try check().findings.map(\.kind)
         #expect(Set(kinds) == [.timeIndex, .producerSnapshot, .leaderEpochs])
-        #expect(try FolderCheck(folder.path, files, isOnline: false).findings.map(\.path) == [points])
+        #expect(try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).findings.map(\.path) == [points])
         try repair(nil)
-        #expect(try FolderCheck(folder.path, files, isOnline: false).findings == [])
+        #expect(try DirectoryCheck(folder.path, fileSystem: files, isOnline: false).findings == [])
         try expectOpens(Array(0..<40), end: Offset(40))
         let again = try openLog(directory, configuration()).log
         #expect(again.producers.producers[5]?.batches.last?.lastSequence == 39)
         #expect(again.epochs.entries.map(\.start) == [.zero])
     }
 
-    /// The folder as a killed process leaves it: epoch 1 wrote behind the recovery point, and only its batches say so.
+    /// Simulates a killed process: epoch 1 wrote past the recovery point and is recorded only in its batches.
     private func writeUntilKilled() throws {
         _ = try write()
-        try files.remove(folder.path + "/" + LogFolder.cleanName)
+        try files.remove(folder.path + "/" + LogDirectory.cleanName)
         let log = try openLog(directory, configuration()).log
         log.beginEpoch(LeaderEpoch(1))
         for index in 40..<43 { _ = try log.append([try makeBatch(["\(index)"])], epoch: 1) }
     }
 
-    @Test func `what a killed process wrote last is no damage, and a repair keeps it`() throws {
+    @Test func `repair keeps the last writes of a killed process`() throws {
         try writeUntilKilled()
         #expect(try check().findings == [])
         // Something else is wrong.
         let index = try #require(try files.entries(directory).map(\.name).sorted().first { $0.hasSuffix(".index") })
         try files.remove(directory + "/" + index)
         try repair(.truncate)
-        #expect(try LeaderEpochs(reading: directory, files)?.entries.map(\.start) == [.zero, Offset(40)])
+        #expect(try LeaderEpochs(reading: directory, fileSystem: files)?.entries.map(\.start) == [.zero, Offset(40)])
         try expectOpens(Array(0..<43), end: Offset(43))
     }
 
@@ -205,47 +211,52 @@ import Testing
             for kind in SegmentFileKind.allCases { try? files.remove(segment.path(kind)) }
         }
         for kind in [SegmentFileKind.log, .offsetIndex, .timeIndex] {
-            _ = try files.open(directory + "/" + SegmentFiles.name(Offset(40), kind), .replace)
+            _ = try files.open(directory + "/" + SegmentFiles.name(Offset(40), kind: kind), mode: .replace)
         }
         #expect(try check().findings == [])
     }
 
-    @Test func `a checkpoint that is ahead of its log is named and set back`() throws {
+    @Test func `a checkpoint ahead of its log is reported and reset`() throws {
         _ = try write()
-        try OffsetCheckpoint([partition: Offset(77)]).write(to: "replication-offset-checkpoint", in: folder.path, files)
+        try OffsetCheckpoint([partition: Offset(77)]).write(
+            to: "replication-offset-checkpoint", in: folder.path, fileSystem: files)
         let finding = try #require(try check().findings.first)
         #expect(finding.kind == .checkpoint && finding.offset == Offset(77))
         try repair(nil)
         try expectOpens(Array(0..<40), end: Offset(40))
     }
 
-    @Test func `entries that a deleted topic left are no fault of a log that has its name`() throws {
+    @Test func `checkpoint entries of a deleted topic are not reported for a recreated topic`() throws {
         _ = try write()
         let topicId = Uuid(high: 1, low: 2)
-        try Data("version: 0\ntopic_id: \(topicId)".utf8).write(to: URL(fileURLWithPath: directory + "/partition.metadata"))
+        try Data("version: 0\ntopic_id: \(topicId)".utf8).write(
+            to: URL(fileURLWithPath: directory + "/partition.metadata"))
         let former = OffsetCheckpoint([partition: Offset(77)], topicIds: [partition.topic: Uuid(high: 1, low: 1)])
         for name in ["recovery-point", "log-start", "cleaner"] {
-            try former.write(to: name + "-offset-checkpoint", in: folder.path, files)
+            try former.write(to: name + "-offset-checkpoint", in: folder.path, fileSystem: files)
         }
         #expect(try check().findings == [])
         try repair(nil)
-        let written = try #require(try OffsetCheckpoint(reading: folder.path + "/recovery-point-offset-checkpoint", files))
+        let written = try #require(
+            try OffsetCheckpoint(reading: folder.path + "/recovery-point-offset-checkpoint", fileSystem: files))
         #expect(written == OffsetCheckpoint([partition: Offset(40)], topicIds: [partition.topic: topicId]))
     }
 
     @Test func `a log start offset that no log can have is removed from its checkpoint`() throws {
         _ = try write()
-        try OffsetCheckpoint([partition: Offset(77)]).write(to: "log-start-offset-checkpoint", in: folder.path, files)
+        try OffsetCheckpoint([partition: Offset(77)]).write(
+            to: "log-start-offset-checkpoint", in: folder.path, fileSystem: files)
         #expect(try check().findings.first?.text.hasSuffix("repair removes the entry") == true)
         try repair(nil)
-        #expect(try LogFolder(folder.path, files).readCheckpoints().startOffsets == [:])
+        #expect(try LogDirectory(folder.path, fileSystem: files).readCheckpoints().startOffsets == [:])
         try expectOpens(Array(0..<40), end: Offset(40))
     }
 
     @Test(arguments: [LogRepair.Mode.dropDamaged, .truncate])
-    func `a repair that is cut off anywhere loses no good record, and a second run ends it`(mode: LogRepair.Mode) throws {
+    func `an interrupted repair loses no valid record and a second run completes it`(mode: LogRepair.Mode) throws {
         let log = try write()
-        let found = try #require(try log.read(from: Offset(20), limit: Offset(40), countMax: 1, wholeFirst: true).region)
+        let found = try #require(
+            try log.read(from: Offset(20), limit: Offset(40), maxCount: 1, wholeFirst: true).region)
         let path = try #require(found.source as? any File).path
         try flip(path, found.position + 80)
         let original = folder.path + "-original"
@@ -253,7 +264,7 @@ import Testing
         try FileManager.default.copyItem(atPath: folder.path, toPath: original)
         for count in 0..<200 {
             let cutting = CuttingFileSystem()
-            cutting.cut(after: count)
+            cutting.fail(after: count)
             let isDone = (try? repair(mode, cutting)) != nil
             try repair(mode)
             let wanted = mode == .truncate ? Array(0..<20) : (0..<40).filter { $0 != 20 }

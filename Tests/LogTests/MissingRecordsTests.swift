@@ -7,14 +7,14 @@ import Testing
 
 /// Five segments of two records each.
 @Suite struct MissingRecordsTests {
-    private let folder = Folder()
+    private let directory = Directory()
 
     private func remember(_ log: PartitionLog, _ missing: MissingRecords? = nil) -> RememberedLog {
         RememberedLog(shape: log.shape, recoveryPoint: log.endOffset, isCompacted: false, missing: missing)
     }
 
     private func filled() throws -> PartitionLog {
-        let log = try openLog(folder.path).log
+        let log = try openLog(directory.path).log
         for number in 0..<5 {
             if number > 0 { try log.rollActive() }
             _ = try log.append([try makeBatch(["a\(number)", "b\(number)"])])
@@ -24,23 +24,23 @@ import Testing
     }
 
     private func remove(_ base: Int) throws {
-        for name in try FileManager.default.contentsOfDirectory(atPath: folder.path)
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory.path)
         where name.hasPrefix(String(repeating: "0", count: 19) + "\(base)") {
-            try FileManager.default.removeItem(atPath: folder.path + "/" + name)
+            try FileManager.default.removeItem(atPath: directory.path + "/" + name)
         }
     }
 
-    @Test func `a log that is as it was closed lacks nothing`() throws {
+    @Test func `an unchanged log has no missing records`() throws {
         let known = remember(try filled())
-        #expect(try openLog(folder.path).log.missing(since: known) == nil)
+        #expect(try openLog(directory.path).log.missing(since: known) == nil)
     }
 
-    @Test func `the offsets of a lost segment are named, wherever it was`() throws {
+    @Test func `the offsets of a lost segment are reported at any position`() throws {
         let known = remember(try filled())
         try remove(4)
-        #expect(try openLog(folder.path).log.missing(since: known)?.description == "4-5")
+        #expect(try openLog(directory.path).log.missing(since: known)?.description == "4-5")
         try remove(8)
-        let log = try openLog(folder.path).log
+        let log = try openLog(directory.path).log
         #expect(try log.missing(since: known)?.description == "4-5, 8-9")
         let crashed = RememberedLog(shape: nil, recoveryPoint: Offset(10), isCompacted: false, missing: nil)
         #expect(try log.missing(since: crashed)?.description == "4-5, 8-9", "without a note of its shape, too")
@@ -50,33 +50,33 @@ import Testing
         _ = try filled()
         try remove(4)
         let known = RememberedLog(shape: nil, recoveryPoint: Offset(10), isCompacted: true, missing: nil)
-        #expect(try openLog(folder.path).log.missing(since: known) == nil)
+        #expect(try openLog(directory.path).log.missing(since: known) == nil)
     }
 
     @Test func `another log of the same length is missing as a whole`() throws {
         var known = remember(try filled())
         known.shape?.digest ^= 1
-        #expect(try openLog(folder.path).log.missing(since: known)?.description == "0-9")
+        #expect(try openLog(directory.path).log.missing(since: known)?.description == "0-9")
     }
 
-    @Test func `what no replica has stays empty, and is not missing again`() throws {
+    @Test func `an accepted loss stays a gap and is not reported as new`() throws {
         let known = remember(try filled())
         try remove(8)
-        let log = try openLog(folder.path).log
+        let log = try openLog(directory.path).log
         var missing = try #require(try log.missing(since: known))
         try log.fill(upTo: missing.end, at: Instant(nanoseconds: 0))
         #expect(log.endOffset == Offset(10))
         _ = try log.append([try makeBatch(["c"])])
         #expect(log.endOffset == Offset(11))
         missing.state = .accepted
-        try missing.write(to: folder.path, log.fileSystem)
-        #expect(try MissingRecords(reading: folder.path, log.fileSystem) == missing)
+        try missing.write(to: directory.path, fileSystem: log.fileSystem)
+        #expect(try MissingRecords(reading: directory.path, fileSystem: log.fileSystem) == missing)
         try log.close()
-        let again = try openLog(folder.path).log
+        let again = try openLog(directory.path).log
         #expect(try again.missing(since: remember(log, missing)) == missing, "it stays known")
         #expect(try again.gaps() == [])
-        try MissingRecords.forget(in: folder.path, log.fileSystem)
-        #expect(try MissingRecords(reading: folder.path, log.fileSystem) == nil)
+        try MissingRecords.forget(in: directory.path, fileSystem: log.fileSystem)
+        #expect(try MissingRecords(reading: directory.path, fileSystem: log.fileSystem) == nil)
     }
 
     @Test func `a recovery point that is damaged to a huge number costs a few batches`() throws {
@@ -89,17 +89,17 @@ import Testing
         #expect(try log.append([try makeBatch(["c"])]).first?.baseOffset == missing.end)
         try log.close()
         missing.state = .accepted
-        let again = try openLog(folder.path).log
+        let again = try openLog(directory.path).log
         #expect(again.endOffset == missing.end + 1)
         #expect(try again.missing(since: remember(log, missing)) == missing, "the gap in the log is not missing again")
     }
 
     @Test(arguments: ["5 9 0\n7 12 0", "5 9 0\n1 3 0", "9 5 0", "0 9223372036854775807 0", "-5 9 0", "5 9 7"])
     func `a file of missing records with impossible offsets is refused`(lines: String) throws {
-        let path = folder.path + "/" + MissingRecords.fileName
+        let path = directory.path + "/" + MissingRecords.fileName
         try Data("0\n\(lines.split(separator: "\n").count)\n\(lines)\n".utf8).write(to: URL(fileURLWithPath: path))
         #expect {
-            try MissingRecords(reading: folder.path, RealFileSystem())
+            try MissingRecords(reading: directory.path, fileSystem: RealFileSystem())
         } throws: { error in
             if case .malformed = error as? StorageError { true } else { false }
         }
@@ -109,7 +109,7 @@ import Testing
         try filled().close()
         func load(_ start: Int64, highWatermark: Int64) throws -> (log: PartitionLog, recovery: LogRecovery) {
             var loader = LogLoader(
-                partition: TopicPartition("t", 0), directory: folder.path, fileSystem: RealFileSystem(),
+                partition: TopicPartition("t", 0), directory: directory.path, fileSystem: RealFileSystem(),
                 configuration: LogConfiguration(), isClean: false, recoveryPoint: Offset(10))
             let log = try loader.load(startOffset: Offset(start), highWatermark: Offset(highWatermark))
             return (log, loader.recovery)
@@ -123,18 +123,19 @@ import Testing
         #expect(lost.log.startOffset == Offset(12) && lost.log.endOffset == Offset(12))
     }
 
-    @Test func `a log that is being filled lacks what is behind its end`() throws {
+    @Test func `a refilling log is missing only the offsets past its end`() throws {
         let log = try filled()
         let missing = MissingRecords([Offset(4)..<Offset(14)], state: .refilling)
         #expect(try log.missing(since: remember(log, missing))?.description == "10-13")
-        #expect(try log.missing(since: remember(log, MissingRecords([Offset(4)..<Offset(10)], state: .refilling))) == nil)
+        #expect(
+            try log.missing(since: remember(log, MissingRecords([Offset(4)..<Offset(10)], state: .refilling))) == nil)
     }
 
-    @Test func `shapes are those of the stop that the folder notes, or none`() throws {
+    @Test func `log shapes are used only if they match the clean shutdown marker`() throws {
         let shape = try filled().shape
         let id = TopicPartition("t", 3)
         func used(_ brokerEpoch: Int64?) throws -> [TopicPartition: LogShape]? {
-            let used = try LogFolder(folder.path, RealFileSystem())
+            let used = try LogDirectory(directory.path, fileSystem: RealFileSystem())
             let found = try used.readCheckpoints().shapes
             try used.clearCleanShutdownMarker()
             if let brokerEpoch { try used.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, shapes: [id: shape]) }
@@ -142,8 +143,8 @@ import Testing
         }
         #expect(try used(7) == nil)
         #expect(try used(8) == [id: shape])
-        // Another program stopped in order since.
-        let clean = folder.path + "/" + LogFolder.cleanName
+        // Another program has since shut down cleanly in this directory.
+        let clean = directory.path + "/" + LogDirectory.cleanName
         try Data("{\"version\":0,\"brokerEpoch\":9}".utf8).write(to: URL(fileURLWithPath: clean))
         #expect(try used(nil) == nil)
         #expect(try used(nil) == nil, "a crash notes nothing")

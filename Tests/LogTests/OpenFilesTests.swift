@@ -1,4 +1,4 @@
-// How many files logs hold open: none of a sealed segment that nobody reads, and few while thousands are scanned.
+// Tests file descriptor usage: idle sealed segments hold none, and recovery of many segments needs few.
 
 import Basics
 import Bytes
@@ -23,13 +23,13 @@ private final class OpenCount: Sendable {
     }
 }
 
-/// The real file system, which counts.
+/// Wraps the real file system and counts open files.
 private final class CountingFileSystem: FileSystem {
     private let real = RealFileSystem()
     let count = OpenCount()
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        CountedFile(try real.open(path, mode), count)
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        CountedFile(try real.open(path, mode: mode), count)
     }
 
     func createDirectory(_ path: String) throws(FileError) { try real.createDirectory(path) }
@@ -66,15 +66,18 @@ private final class CountedFile: File {
 }
 
 @Suite struct OpenFilesTests {
-    private let folder = Folder()
+    private let directory = Directory()
     private let files = CountingFileSystem()
 
     /// A log with a segment for each record.
-    private func open(_ handles: SegmentHandles, isClean: Bool = true, recoveryPoint: Offset = .zero) throws -> PartitionLog {
+    private func open(_ handles: SegmentHandles, isClean: Bool = true, recoveryPoint: Offset = .zero) throws
+        -> PartitionLog
+    {
         var configuration = LogConfiguration()
         configuration.segmentBytes = 100
         var loader = LogLoader(
-            partition: TopicPartition("t", 0), directory: folder.path, fileSystem: files, configuration: configuration,
+            partition: TopicPartition("t", 0), directory: directory.path, fileSystem: files,
+            configuration: configuration,
             isClean: isClean, recoveryPoint: recoveryPoint, handles: handles)
         return try loader.load()
     }
@@ -94,7 +97,7 @@ private final class CountedFile: File {
         try log.sync()
         #expect(!log.hasUnsyncedSealed)
         handles.closeUnused()
-        let read = try log.read(from: Offset(3), limit: log.endOffset, countMax: 1000, wholeFirst: true)
+        let read = try log.read(from: Offset(3), limit: log.endOffset, maxCount: 1000, wholeFirst: true)
         handles.closeUnused()
         // The active one, and the one that was read.
         #expect(files.count.now == 2 && handles.count == 1)
@@ -107,7 +110,7 @@ private final class CountedFile: File {
         #expect(files.count.now == 2 && handles.count == 0)
     }
 
-    @Test func `compaction that asks for the age of records keeps no sealed segment open`() throws {
+    @Test func `the compaction lag check keeps no sealed segment open`() throws {
         let handles = SegmentHandles(limit: 100)
         let log = try open(handles)
         try append(0..<10, to: log)

@@ -1,4 +1,4 @@
-// What a starting node tells of the logs that it has yet to open.
+// Tests the counts of logs and segments that remain to be recovered at startup.
 
 import Basics
 import Environment
@@ -7,21 +7,22 @@ import Reactor
 import Testing
 
 @Suite struct RecoveryProgressTests {
-    @Test func `nothing is left of a log that is open`() throws {
-        let (folder, progress) = (Folder(), RecoveryProgress())
+    @Test func `a loaded log is no longer counted as remaining`() throws {
+        let directory = Directory()
+        let progress = RecoveryProgress()
         progress.addLogs(2)
         var loader = LogLoader(
-            partition: TopicPartition("t", 0), directory: folder.path, fileSystem: RealFileSystem(),
+            partition: TopicPartition("t", 0), directory: directory.path, fileSystem: RealFileSystem(),
             configuration: LogConfiguration(), isClean: true, recoveryPoint: .zero, progress: progress)
         _ = try loader.load()
         progress.openedLog()
         #expect(progress.logsLeft == 1 && progress.segmentsLeft == 0)
     }
 
-    @Test func `the segments of a log that cannot be opened do not count for ever`() {
+    @Test func `segments of a log that fails to load are no longer counted as remaining`() {
         let progress = RecoveryProgress()
         do {
-            let opening = OpeningLog(segmentCount: 5, progress)
+            let opening = OpeningLog(segmentCount: 5, progress: progress)
             #expect(progress.segmentsLeft == 5)
             opening.openedSegment()
         }

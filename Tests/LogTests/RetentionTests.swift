@@ -8,9 +8,9 @@ import Records
 import Testing
 
 @Suite struct RetentionTests {
-    /// How many of `segments` go.
-    private func released(
-        _ segments: [SegmentFacts], now: Int64, highWatermark: Int64 = .max, start: Int64 = 0,
+    /// Returns how many of `segments` retention deletes.
+    private func deletedCount(
+        _ segments: [SegmentInfo], now: Int64, highWatermark: Int64 = .max, start: Int64 = 0,
         _ change: (inout LogConfiguration) -> Void
     ) -> Int {
         var configuration = LogConfiguration()
@@ -23,56 +23,56 @@ import Testing
     }
 
     /// Segments of ten records and 100 bytes with the timestamps given, the last of them active.
-    private func segments(_ timestamps: Int64...) -> [SegmentFacts] {
+    private func segments(_ timestamps: Int64...) -> [SegmentInfo] {
         timestamps.enumerated().map { index, timestamp in
-            SegmentFacts(
+            SegmentInfo(
                 base: Offset(Int64(index * 10)), end: Offset(Int64(index * 10 + 10)), size: 100,
                 largestTimestamp: Timestamp(milliseconds: timestamp), isActive: index == timestamps.count - 1)
         }
     }
 
-    @Test func `segments go by the age of their newest record, oldest first, and none behind one that stays`() {
-        #expect(released(segments(10, 20, 30), now: 130) { $0.retentionMilliseconds = 100 } == 2)
-        #expect(released(segments(10, 40, 20), now: 130) { $0.retentionMilliseconds = 100 } == 1)
-        #expect(released(segments(10, 20, 30), now: 110) { $0.retentionMilliseconds = 100 } == 0)
-        #expect(released(segments(10, 20, 30), now: 131) { $0.retentionMilliseconds = 100 } == 3)
+    @Test func `time retention deletes oldest first and stops at the first retained segment`() {
+        #expect(deletedCount(segments(10, 20, 30), now: 130) { $0.retentionMilliseconds = 100 } == 2)
+        #expect(deletedCount(segments(10, 40, 20), now: 130) { $0.retentionMilliseconds = 100 } == 1)
+        #expect(deletedCount(segments(10, 20, 30), now: 110) { $0.retentionMilliseconds = 100 } == 0)
+        #expect(deletedCount(segments(10, 20, 30), now: 131) { $0.retentionMilliseconds = 100 } == 3)
     }
 
-    @Test func `records of the future and of no possible time are kept`() {
-        #expect(released(segments(500, 20), now: 130) { $0.retentionMilliseconds = 100 } == 0)
-        #expect(released(segments(.max, 20), now: 130) { $0.retentionMilliseconds = 0 } == 0)
-        #expect(released(segments(.min, .max), now: 130) { $0.retentionMilliseconds = .max } == 1)
+    @Test func `retention handles future and extreme timestamps`() {
+        #expect(deletedCount(segments(500, 20), now: 130) { $0.retentionMilliseconds = 100 } == 0)
+        #expect(deletedCount(segments(.max, 20), now: 130) { $0.retentionMilliseconds = 0 } == 0)
+        #expect(deletedCount(segments(.min, .max), now: 130) { $0.retentionMilliseconds = .max } == 1)
     }
 
-    @Test func `segments go by size only as long as enough is left`() {
-        #expect(released(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 250 } == 1)
-        #expect(released(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 200 } == 2)
-        #expect(released(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 400 } == 0)
+    @Test func `size retention keeps at least the configured bytes`() {
+        #expect(deletedCount(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 250 } == 1)
+        #expect(deletedCount(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 200 } == 2)
+        #expect(deletedCount(segments(1, 1, 1, 1), now: 2) { $0.retentionBytes = 400 } == 0)
     }
 
-    @Test func `nothing at or behind the high watermark goes`() {
-        #expect(released(segments(1, 1, 1), now: 1000, highWatermark: 19) { $0.retentionMilliseconds = 1 } == 1)
-        #expect(released(segments(1, 1, 1), now: 1000, highWatermark: 29) { $0.retentionMilliseconds = 1 } == 2)
+    @Test func `no record at or above the high watermark is deleted`() {
+        #expect(deletedCount(segments(1, 1, 1), now: 1000, highWatermark: 19) { $0.retentionMilliseconds = 1 } == 1)
+        #expect(deletedCount(segments(1, 1, 1), now: 1000, highWatermark: 29) { $0.retentionMilliseconds = 1 } == 2)
     }
 
-    @Test func `without the delete policy only what lies below the start goes`() {
+    @Test func `without the delete policy only segments below the start offset are deleted`() {
         let change: (inout LogConfiguration) -> Void = {
             $0.hasDeletePolicy = false
             $0.retentionMilliseconds = 1
             $0.retentionBytes = 1
         }
-        #expect(released(segments(1, 1, 1), now: 1000, change) == 0)
-        #expect(released(segments(1, 1, 1), now: 1000, start: 15, change) == 1)
-        #expect(released(segments(1, 1, 1), now: 1000, start: 30, change) == 2)
+        #expect(deletedCount(segments(1, 1, 1), now: 1000, change) == 0)
+        #expect(deletedCount(segments(1, 1, 1), now: 1000, start: 15, change) == 1)
+        #expect(deletedCount(segments(1, 1, 1), now: 1000, start: 30, change) == 2)
     }
 
     @Test func `an empty active segment stays`() {
-        let empty = SegmentFacts(
+        let empty = SegmentInfo(
             base: .zero, end: .zero, size: 0, largestTimestamp: Timestamp(milliseconds: 1), isActive: true)
-        #expect(released([empty], now: 1000) { $0.retentionMilliseconds = 1 } == 0)
+        #expect(deletedCount([empty], now: 1000) { $0.retentionMilliseconds = 1 } == 0)
     }
 
-    @Test func `a wall clock that jumps ahead is believed only after its probation`() {
+    @Test func `a forward clock jump is trusted only after a grace period`() {
         var clock = RetentionClock()
         func read(_ wall: Int64, _ seconds: Int64) -> Int64 {
             clock.read(
@@ -83,16 +83,16 @@ import Testing
         #expect(read(1_300_000, 300) == 1_300_000)
         #expect(read(1_330_000, 310) == 1_330_000, "a small step is an adjustment")
         #expect(read(99_000_000, 610) == 1_630_000)
-        #expect(clock.isDoubted)
+        #expect(clock.isJumpSuspected)
         #expect(read(102_000_000, 610 + 3599) == 1_630_000 + 3_599_000)
         #expect(read(102_001_000, 610 + 3600) == 102_001_000)
-        #expect(!clock.isDoubted)
+        #expect(!clock.isJumpSuspected)
         #expect(read(5_000, 5000) == 5_000, "set back: it only delays")
         #expect(read(90_000_000, 5010) == 15_000)
         #expect(read(30_000, 5020) == 30_000, "the jump is over")
     }
 
-    @Test func `after a start a wall clock that says the node was away for long has its probation, too`() {
+    @Test func `a long apparent downtime is treated as a clock jump`() {
         func first(awayFor hours: Int64) -> Int64 {
             var clock = RetentionClock(lastAlive: Timestamp(milliseconds: 1_000), monotonic: Instant(nanoseconds: 0))
             return clock.read(
@@ -103,13 +103,13 @@ import Testing
         #expect(first(awayFor: 25) == 6_000)
     }
 
-    @Test func `removed segments are read to their end by who holds them, and stay away after a restart`() throws {
-        let folder = Folder()
+    @Test func `deleted segments stay readable while open and do not return after a restart`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 200
         configuration.indexIntervalBytes = 0
         configuration.retentionMilliseconds = 50
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<20 { _ = try log.append([try makeBatch(["v\(index)"], timestamp: Int64(index * 10))]) }
         let old = log.view.segments[0]
         let file = try old.file()
@@ -118,24 +118,26 @@ import Testing
         #expect(!expiry.includesActive)
         try log.sync()
         log.advanceStart(to: expiry.startOffset)
-        let read = try log.read(from: expiry.startOffset, limit: log.endOffset, countMax: 100, wholeFirst: true)
+        let read = try log.read(from: expiry.startOffset, limit: log.endOffset, maxCount: 100, wholeFirst: true)
         let paths = try log.removeBelowStart()
         #expect(!paths.isEmpty && paths.allSatisfy { $0.hasSuffix(".deleted") })
         #expect(log.view.segments[0].base == expiry.startOffset)
-        #expect(throws: LogReadError.self) { try log.read(from: .zero, limit: log.endOffset, countMax: 1, wholeFirst: true) }
+        #expect(throws: LogReadError.self) {
+            try log.read(from: .zero, limit: log.endOffset, maxCount: 1, wholeFirst: true)
+        }
         #expect(read.count > 0)
         #expect(try file.read(at: 0, count: old.sealedSize).count == old.sealedSize)
-        let again = try openLog(folder.path, configuration, isClean: false, recoveryPoint: log.endOffset).log
+        let again = try openLog(directory.path, configuration, isClean: false, recoveryPoint: log.endOffset).log
         #expect(again.startOffset == expiry.startOffset)
         #expect(try readAll(again, from: again.startOffset) == (expiry.startOffset.rawValue..<20).map { "v\($0)" })
         #expect(paths.allSatisfy { !FileManager.default.fileExists(atPath: $0) })
     }
 
-    @Test func `a log that expired as a whole goes on at its end`() throws {
-        let folder = Folder()
+    @Test func `a fully expired log continues at its end offset`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.retentionMilliseconds = 50
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         _ = try log.append([try makeBatch(["a", "b"], timestamp: 10)])
         let expiry = try #require(try log.expiry(now: Timestamp(milliseconds: 100), highWatermark: Offset(2)))
         #expect(expiry.startOffset == Offset(2) && expiry.includesActive)
@@ -145,22 +147,22 @@ import Testing
         _ = try log.removeBelowStart()
         #expect(log.size == 0)
         #expect(try log.expiry(now: Timestamp(milliseconds: 900), highWatermark: Offset(2)) == nil)
-        let again = try openLog(folder.path, configuration, isClean: false).log
+        let again = try openLog(directory.path, configuration, isClean: false).log
         #expect(again.startOffset == Offset(2) && again.endOffset == Offset(2))
         #expect(try again.append([try makeBatch(["c"])])[0].baseOffset == Offset(2))
     }
 
-    @Test func `a torn index of a segment that ends at the recovery point makes nothing look old`() throws {
-        let folder = Folder()
+    @Test func `a torn time index at the recovery point does not expire a segment`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 200
         configuration.retentionMilliseconds = 50
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for index in 0..<6 { _ = try log.append([try makeBatch(["v\(index)"], timestamp: 1000 + Int64(index))]) }
         let view = log.view
         let path = view.segments[0].path(.timeIndex)
         try Data(count: 24).write(to: URL(fileURLWithPath: path))
-        let again = try openLog(folder.path, configuration, isClean: false, recoveryPoint: view.segments[1].base).log
+        let again = try openLog(directory.path, configuration, isClean: false, recoveryPoint: view.segments[1].base).log
         #expect(try again.expiry(now: Timestamp(milliseconds: 1030), highWatermark: again.endOffset) == nil)
     }
 
@@ -175,7 +177,7 @@ import Testing
                 var builder = RecordBatchBuilder(baseOffset: tail.endOffset)
                 builder.append(timestamp: Timestamp(milliseconds: time), key: nil, value: nil)
                 let batch = try #require(RecordBatch(try builder.finish()))
-                guard !tail.advance(batch.header, configuration).rolls else {
+                guard !tail.advance(batch.header, configuration: configuration).rolls else {
                     lengths.insert(time)
                     break
                 }

@@ -1,5 +1,5 @@
-// A log whose folder has another name by now, while another log has come to be under the old one: whoever still holds the former
-// changes nothing of the new one, whatever he does.
+// Tests a retired log whose directory was renamed and whose path now belongs to a new log. No operation on the retired
+// log may change the new log.
 
 import Basics
 import Environment
@@ -29,8 +29,8 @@ import Testing
         return content
     }
 
-    /// All that goes by the names of a log's files.
-    private static let deeds: [(name: String, body: @Sendable (PartitionLog) throws -> Void)] = [
+    /// Every operation that accesses the log's files by path.
+    private static let operations: [(name: String, body: @Sendable (PartitionLog) throws -> Void)] = [
         ("roll", { try $0.rollActive() }),
         (
             "append",
@@ -58,34 +58,34 @@ import Testing
         (
             "read",
             { log in
-                // One segment may be open; that one reads on.
+                // One segment may still be open and therefore readable.
                 for segment in log.view.segments {
-                    _ = try log.read(from: segment.base, limit: log.endOffset, countMax: 100, wholeFirst: true)
+                    _ = try log.read(from: segment.base, limit: log.endOffset, maxCount: 100, wholeFirst: true)
                 }
             }
         ),
         ("look for a time", { _ = try $0.firstOffset(atOrAfter: Timestamp(milliseconds: 8), limit: $0.endOffset) }),
     ]
 
-    @Test(arguments: deeds.indices)
-    func `a retired log is closed for whoever goes by its names`(deed: Int) throws {
-        let folder = Folder()
-        let path = folder.path + "/t-0"
+    @Test(arguments: operations.indices)
+    func `a retired log rejects every operation that uses its paths`(operation: Int) throws {
+        let directory = Directory()
+        let path = directory.path + "/t-0"
         let former = try openLog(path, Self.configuration, handles: SegmentHandles(limit: 1)).log
         _ = try former.append(try Self.batches(9))
         try former.sync()
         let range = try former.cleanableRange(stable: former.endOffset, now: Timestamp(milliseconds: 100))
         let table = CompactionRun.Table(bytes: 1 << 12, loadFactor: 0.9, seed: (1, 2))
-        let run = try CompactionRun(former, range, table, now: Timestamp(milliseconds: 100))
+        let run = try CompactionRun(former, range: range, table: table, now: Timestamp(milliseconds: 100))
         former.beginEpoch(LeaderEpoch(3))
         former.retire()
-        try FileManager.default.moveItem(atPath: path, toPath: folder.path + "/t-0.1-delete")
+        try FileManager.default.moveItem(atPath: path, toPath: directory.path + "/t-0.1-delete")
         let log = try openLog(path, Self.configuration).log
         _ = try log.append(try Self.batches(5))
         try log.close()
         let content = try Self.content(of: path)
 
-        let (name, body) = Self.deeds[deed]
+        let (name, body) = Self.operations[operation]
         // A closed log has nothing to sync; all else is refused.
         let failure = #expect(throws: (any Error).self, "\(name)") { try body(former) }
         if case .storage(let error) = failure as? LogReadError {

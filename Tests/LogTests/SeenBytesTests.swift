@@ -2,16 +2,16 @@ import Basics
 import Log
 import Testing
 
-@Suite struct SeenBytesTests {
-    private let ahead = ResidentBytes.readAheadMax
+@Suite struct ResidentBytesTests {
+    private let ahead = ResidentBytes.maxReadAhead
 
-    @Test func `what this process wrote counts as seen, what it found does not`() {
+    @Test func `only bytes written by this process start out as resident`() {
         let seen = ResidentBytes(from: 1000)
         #expect(seen.covers(1000..<5000))
         #expect(!seen.covers(999..<5000))
     }
 
-    @Test func `a gap costs a second look around it alone`() {
+    @Test func `a cache miss invalidates only its range and the read-ahead window`() {
         var seen = ResidentBytes(from: 0)
         seen.record(5000..<6000, isResident: false)
         #expect(seen.covers(0..<5000))
@@ -26,13 +26,13 @@ import Testing
     }
 
     /// A page cache that loses pages, in which missing ones are read ahead for a while.
-    @Test func `never covers what was missed and not looked at since`() {
+    @Test func `a missed range is not covered until it is checked again`() {
         var random = SeededRandom(seed: 5)
         var coveredCount = 0
         for _ in 0..<200 {
             let found = Int.random(in: 0...40, using: &random) * ahead / 4
             var seen = ResidentBytes(from: found)
-            // By units of a quarter of what is read ahead: whether it was seen, and not missed since.
+            // One flag per quarter of the read-ahead size: found resident and not missed since.
             var model = (0..<80).map { $0 * ahead / 4 >= found }
             for _ in 0..<40 {
                 let first = Int.random(in: 0..<75, using: &random)

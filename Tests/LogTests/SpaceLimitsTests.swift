@@ -1,4 +1,4 @@
-// When producers are held back: the decision, and the folder that carries it.
+// Tests how low disk space throttles and rejects producers, and how a log directory tracks its health.
 
 import Basics
 import Environment
@@ -9,14 +9,14 @@ import Testing
 
 @Suite struct SpaceLimitsTests {
     @Test(arguments: [(100 << 20, 5 << 20), (1 << 40, 64 << 20), (0, 0)])
-    func `the reserve is a twentieth of the disk and at most 64 MiB, and producers are slowed down at twice as much`(
+    func `the reserve is 5 percent up to 64 MiB, and throttling starts at twice that`(
         total: Int, reserve: Int
     ) {
         let limits = SpaceLimits(total: total, reserve: nil, throttle: nil)
         #expect(limits.reserve == reserve && limits.throttle == 2 * reserve)
     }
 
-    @Test func `the wait grows from the throttle to the reserve, and below it is the longest`() {
+    @Test func `the delay grows from the throttle threshold to its maximum at the reserve`() {
         let limits = SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 2000)
         #expect(limits.verdict(free: 2000) == .open)
         #expect(limits.verdict(free: 1999) == .throttled(.milliseconds(1)))
@@ -27,54 +27,55 @@ import Testing
         #expect(limits.verdict(free: 2000).delay == .zero)
     }
 
-    @Test func `a throttle below the reserve is none, and no reserve refuses nobody`() {
+    @Test func `a threshold below the reserve never throttles, and a zero reserve never rejects`() {
         #expect(SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 10).verdict(free: 1000) == .open)
         #expect(SpaceLimits(total: 1 << 40, reserve: 0, throttle: 0).verdict(free: 0) == .open)
         #expect(SpaceLimits(total: 1 << 40, reserve: .max, throttle: nil).verdict(free: .max - 1) == .refused)
     }
 
-    @Test func `what was admitted counts until the disk is looked at again`() {
-        let folder = FolderHealth("/d")
-        folder.measured(free: 1500, SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
-        #expect(folder.reserveSpace(300) && folder.reserveSpace(200))
-        #expect(!folder.reserveSpace(1))
-        #expect(folder.rejectedCount.load(ordering: .relaxed) == 1)
-        folder.measured(free: 1500, SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
-        #expect(folder.reserveSpace(1))
+    @Test func `admitted bytes reduce the free space until the next measurement`() {
+        let directory = DirectoryHealth("/d")
+        directory.measured(free: 1500, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
+        #expect(directory.reserveSpace(300) && directory.reserveSpace(200))
+        #expect(!directory.reserveSpace(1))
+        #expect(directory.rejectedCount.load(ordering: .relaxed) == 1)
+        directory.measured(free: 1500, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
+        #expect(directory.reserveSpace(1))
     }
 
-    @Test func `a disk that had no room for a request stays full until there is more space`() {
-        let folder = FolderHealth("/d")
+    @Test func `a disk that rejected a request stays full until enough space is free`() {
+        let directory = DirectoryHealth("/d")
         let limits = SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1800)
-        folder.measured(free: 1500, limits)
-        #expect(!folder.reserveSpace(600))
-        #expect(folder.measured(free: 1500, limits).now == .refused)
+        directory.measured(free: 1500, limits: limits)
+        #expect(!directory.reserveSpace(600))
+        #expect(directory.measured(free: 1500, limits: limits).now == .refused)
         // Nobody has tried again since.
-        #expect(folder.measured(free: 1500, limits).now == .refused)
-        #expect(folder.measured(free: 1599, limits).now == .refused && folder.isRejecting)
-        #expect(folder.measured(free: 1600, limits).now == .throttled(.milliseconds(250)))
-        #expect(!folder.isRejecting && folder.lacksSpace)
+        #expect(directory.measured(free: 1500, limits: limits).now == .refused)
+        #expect(directory.measured(free: 1599, limits: limits).now == .refused && directory.isRejecting)
+        #expect(directory.measured(free: 1600, limits: limits).now == .throttled(.milliseconds(250)))
+        #expect(!directory.isRejecting && directory.lacksSpace)
         // What is free now was enough.
-        #expect(folder.measured(free: 1500, limits).now == .throttled(.milliseconds(375)))
+        #expect(directory.measured(free: 1500, limits: limits).now == .throttled(.milliseconds(375)))
     }
 
-    @Test func `on an almost full disk no file gets space beforehand`() throws {
-        let (folder, health) = (Folder(), FolderHealth("/d"))
-        let file = try FolderFileSystem(RealFileSystem(), health).open(folder.path + "/f", .create)
-        health.measured(free: 1500, SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 2000))
+    @Test func `a nearly full disk disables preallocation`() throws {
+        let directory = Directory()
+        let health = DirectoryHealth("/d")
+        let file = try DirectoryFileSystem(RealFileSystem(), health: health).open(directory.path + "/f", mode: .create)
+        health.measured(free: 1500, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 2000))
         #expect(!file.allocate(0..<4096))
     }
 
-    @Test func `a folder goes offline once, for the first reason, and whoever asks later is told at once`() {
-        let folder = FolderHealth("/d")
-        let told = Told()
-        folder.onFailure { told.add($0) }
-        let first = StorageError.file(FileError(.notSynced, "fsync", path: "/d/a"))
-        folder.fail(first)
-        folder.fail(.file(FileError(.notSynced, "fsync", path: "/d/b")))
-        #expect(folder.isOffline && folder.failure == first)
-        #expect(told.all == [first])
-        folder.onFailure { told.add($0) }
-        #expect(told.all == [first, first])
+    @Test func `a directory goes offline once and notifies late observers immediately`() {
+        let directory = DirectoryHealth("/d")
+        let reported = ReportedStorageErrors()
+        directory.onFailure { reported.add($0) }
+        let first = StorageError.file(FileError(.notSynced, operation: "fsync", path: "/d/a"))
+        directory.fail(first)
+        directory.fail(.file(FileError(.notSynced, operation: "fsync", path: "/d/b")))
+        #expect(directory.isOffline && directory.failure == first)
+        #expect(reported.all == [first])
+        directory.onFailure { reported.add($0) }
+        #expect(reported.all == [first, first])
     }
 }

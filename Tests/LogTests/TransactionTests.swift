@@ -37,8 +37,8 @@ func makeTransactional(
 
 @Suite struct TransactionTests {
     @Test func `the first open transaction bounds readers until its marker is committed`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeBatch(["plain"]), try makeTransactional(["a"], (1, 0, 0))])
         _ = try log.append([try makeTransactional(["b"], (2, 0, 0)), try makeBatch(["plain"])])
         #expect(log.firstUnstableOffset == Offset(1))
@@ -52,25 +52,28 @@ func makeTransactional(
         #expect(log.firstUnstableOffset == nil)
     }
 
-    @Test func `a marker is no record that somebody has not read`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+    @Test func `a transaction marker is not an unread record`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0)), try makeMarker((1, 0), isCommit: true)])
         #expect(try log.timestamp(ofRecordAt: Offset(1)) == nil)
         _ = try log.append([try makeBatch(["b"])])
         #expect(try log.timestamp(ofRecordAt: Offset(1)) != nil)
     }
 
-    @Test func `a batch that comes again after its transaction does not stand in the way of the next one`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+    @Test func `a batch retried after its transaction ended does not block the next transaction`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         for sequence in 0..<9 as Range<Int32> { _ = try log.append([try makeTransactional(["a"], (1, 0, sequence))]) }
         _ = try log.append([try makeMarker((1, 0), isCommit: true)])
         for late in [0, 8] as [Int32] {
             #expect(log.admitTransaction(of: 1, epoch: 0, sequence: late, isNewProtocol: false) == .known)
             #expect(log.verdict(on: try makeTransactional(["a"], (1, 0, late)), from: .producer()) != .append)
         }
-        guard case .needsCoordinator(let permit) = log.admitTransaction(of: 1, epoch: 0, sequence: 9, isNewProtocol: false) else {
+        guard
+            case .needsCoordinator(let permit) = log.admitTransaction(
+                of: 1, epoch: 0, sequence: 9, isNewProtocol: false)
+        else {
             Issue.record("the coordinator must be asked for the next transaction")
             return
         }
@@ -78,12 +81,12 @@ func makeTransactional(
         #expect(log.verdict(on: try makeTransactional(["b"], (1, 0, 9)), from: .producer()) == .transactionIsUnknown)
     }
 
-    @Test func `readers are told of the aborted transactions in what they get, and of no others`() throws {
-        let folder = Folder()
+    @Test func `readers get exactly the aborted transactions that overlap their range`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 300
         configuration.indexIntervalBytes = 0
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         var aborted: [AbortedTransaction] = []
         for round in 0..<20 {
             let id = Int64(round % 3)
@@ -106,10 +109,10 @@ func makeTransactional(
     }
 
     @Test func `a transaction that spans segments is found in the segment of its marker`() throws {
-        let folder = Folder()
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 200
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         _ = try log.append([try makeTransactional(["first"], (1, 0, 0))])
         for _ in 0..<10 { _ = try log.append([try makeBatch([String(repeating: "filler", count: 10)])]) }
         _ = try log.append([try makeMarker((1, 0), isCommit: false)])
@@ -122,10 +125,10 @@ func makeTransactional(
     func `producers, open transactions and aborted ones are the same after a restart`(isClean: Bool) throws {
         var random = SeededRandom(seed: isClean ? 1 : 2)
         for _ in 0..<20 {
-            let folder = Folder()
+            let directory = Directory()
             var configuration = LogConfiguration()
             configuration.segmentBytes = Int.random(in: 200...900, using: &random)
-            var log = try openLog(folder.path, configuration).log
+            var log = try openLog(directory.path, configuration).log
             var sequences: [Int64: Int32] = [:]
             var isOpen: Set<Int64> = []
             for _ in 0..<60 {
@@ -147,7 +150,7 @@ func makeTransactional(
             let aborted = try log.abortedTransactions(in: Offset(0)..<log.endOffset)
             let point = log.recoveryPoint
             if isClean { try log.close() }
-            log = try openLog(folder.path, configuration, isClean: isClean, recoveryPoint: point).log
+            log = try openLog(directory.path, configuration, isClean: isClean, recoveryPoint: point).log
             let after = log.producers
             #expect(after.producers.mapValues(\.transactionStart) == before.producers.mapValues(\.transactionStart))
             #expect(after.producers.mapValues(\.epoch) == before.producers.mapValues(\.epoch))
@@ -161,8 +164,8 @@ func makeTransactional(
     }
 
     @Test func `markers of a replaced coordinator or an older epoch are refused`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 3, 0))])
         _ = try log.append([try makeMarker((1, 3), isCommit: true, coordinatorEpoch: 5)])
         let outcomes = try log.append([
@@ -173,16 +176,16 @@ func makeTransactional(
     }
 
     @Test func `a plain record of a producer with an open transaction is refused`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0))])
         let outcomes = try log.append([try makeBatch(["b"], producer: (1, 0, 1))])
         #expect(outcomes.map(\.verdict) == [.transactionIsOpen])
     }
 
     @Test func `a new epoch begins with sequence 0, after a marker too`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0)), try makeMarker((1, 1), isCommit: false)])
         let late = try log.append([try makeTransactional(["late"], (1, 0, 1)), try makeTransactional(["b"], (1, 1, 1))])
         #expect(late.map(\.verdict) == [.fencedEpoch, .outOfOrder])
@@ -190,8 +193,8 @@ func makeTransactional(
     }
 
     @Test func `a failed write leaves transactions as they were`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0))])
         let before = log.producers.transactions
         var plan = log.plan(
@@ -203,9 +206,9 @@ func makeTransactional(
         #expect(log.firstUnstableOffset == Offset(0))
     }
 
-    @Test func `a silent producer is forgotten, a busy one with old timestamps and an open one are not`() throws {
-        let folder = Folder()
-        let log = try openLog(folder.path).log
+    @Test func `an idle producer expires, unlike an active one or one in a transaction`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["open"], (1, 0, 0)), try makeBatch(["a"], producer: (2, 0, 0))])
         let day: Int64 = 86_400_000
         log.expireProducers(at: Timestamp(milliseconds: 10 * day), after: .seconds(86_400))
@@ -215,14 +218,14 @@ func makeTransactional(
         log.expireProducers(at: Timestamp(milliseconds: 11 * day), after: .seconds(86_400))
         #expect(log.producers.producers.keys.sorted() == [1])
         try log.close()
-        let again = try openLog(folder.path).log
+        let again = try openLog(directory.path).log
         again.expireProducers(at: Timestamp(milliseconds: 11 * day), after: .seconds(86_400))
         #expect(again.producers.producers.keys.sorted() == [1])
     }
 
-    @Test func `a damaged index of transactions is made anew from the log`() throws {
-        let folder = Folder()
-        var log = try openLog(folder.path).log
+    @Test func `a corrupt transaction index is rebuilt from the log`() throws {
+        let directory = Directory()
+        var log = try openLog(directory.path).log
         _ = try log.append([try makeTransactional(["a"], (1, 0, 0)), try makeMarker((1, 0), isCommit: false)])
         let expected = try log.abortedTransactions(in: Offset(0)..<Offset(2))
         #expect(expected.count == 1)
@@ -230,26 +233,27 @@ func makeTransactional(
         let path = log.view.active.path(.transactionIndex)
         let content = try Data(contentsOf: URL(fileURLWithPath: path))
         try content.prefix(20).write(to: URL(fileURLWithPath: path))
-        log = try openLog(folder.path).log
+        log = try openLog(directory.path).log
         #expect(try log.abortedTransactions(in: Offset(0)..<Offset(2)) == expected)
     }
 
-    @Test func `a snapshot behind the end goes, those at segments and the newest stay`() throws {
-        let folder = Folder()
+    @Test func `snapshots past the log end are deleted and the others are kept`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 100
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for sequence in 0..<4 { _ = try log.append([try makeBatch(["value"], producer: (1, 0, Int32(sequence)))]) }
         try log.syncSealed()
         func snapshots() throws -> [String] {
-            try FileManager.default.contentsOfDirectory(atPath: folder.path).filter { $0.hasSuffix(".snapshot") }.sorted()
+            try FileManager.default.contentsOfDirectory(atPath: directory.path).filter { $0.hasSuffix(".snapshot") }
+                .sorted()
         }
         #expect(try snapshots().count == 3)
         try log.close()
         #expect(try snapshots().count == 4)
         let active = log.view.active
         try FileManager.default.removeItem(atPath: active.path(.log))
-        let shorter = try openLog(folder.path, configuration, isClean: false).log
+        let shorter = try openLog(directory.path, configuration, isClean: false).log
         #expect(shorter.endOffset == Offset(3))
         #expect(try snapshots().map { Int($0.prefix(20)) } == [1, 2, 3])
     }

@@ -25,7 +25,9 @@ struct ClientHarness {
     }
 
     /// Options of a member that begins with the first record and, without `commitInterval`, commits only on request.
-    func options(_ groupProtocol: GroupOptions.GroupProtocol = .classic, commitInterval: Duration? = nil) -> GroupOptions {
+    func options(_ groupProtocol: GroupOptions.GroupProtocol = .classic, commitInterval: Duration? = nil)
+        -> GroupOptions
+    {
         var options = GroupOptions()
         options.groupProtocol = groupProtocol
         options.offsetReset = .earliest

@@ -62,7 +62,7 @@ import Testing
         for line in example { #expect(source.contains(line.trimmingCharacters(in: .whitespaces)), "\(line)") }
     }
 
-    @Test func `a refusal says why`() async throws {
+    @Test func `a rejected request reports its error code`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         let again = await #expect(throws: ClusterError.self) { try await harness.cluster.createTopic("t") }
         #expect(again?.code == 36)
@@ -72,7 +72,7 @@ import Testing
         await #expect(throws: ClusterError.self) { _ = try await Cluster(bootstrap: "host:port") }
     }
 
-    @Test func `reading begins where it is told to`() async throws {
+    @Test func `reading begins at the requested starting point`() async throws {
         let harness = try await ClientHarness(partitions: 2)
         try await harness.write(0..<10)
         func first(_ start: StartingPoint) async throws -> Int64? {
@@ -90,7 +90,7 @@ import Testing
         #expect(try await first(.time(.max)) == nil)
     }
 
-    @Test func `a loop goes on behind the one before it`() async throws {
+    @Test func `a second loop resumes where the first stopped`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<10)
         let records = try await harness.cluster.records(of: "t", stopsAtEnd: true)
@@ -100,7 +100,7 @@ import Testing
         #expect(rest == Array(4..<10))
     }
 
-    @Test func `a task that is cancelled waits for no record`() async throws {
+    @Test func `a cancelled task stops waiting for records`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<1)
         let records = try await harness.cluster.records(of: "t")

@@ -1,7 +1,7 @@
 import MartletClient
 import Testing
 
-/// The promises of a group member to a Swift program.
+/// Tests consumer group membership through the public API.
 @Suite struct GroupMemberTests {
     private static let protocols = [GroupOptions.GroupProtocol.classic, .broker]
 
@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test(arguments: protocols)
-    func `a record counts only when the body of the loop has come to its end`(groupProtocol: GroupOptions.GroupProtocol)
+    func `a record is committed only after the loop body completes`(groupProtocol: GroupOptions.GroupProtocol)
         async throws
     {
         let harness = try await ClientHarness(partitions: 1)
@@ -40,7 +40,7 @@ import Testing
         #expect(try await next(harness, groupProtocol) == 41)
     }
 
-    @Test func `a body may commit its own record`() async throws {
+    @Test func `the loop body can commit its current record`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<10)
         let member = await harness.cluster.join("g", topics: ["t"], harness.options())
@@ -54,13 +54,13 @@ import Testing
         #expect(try await next(harness, .classic) == 5)
     }
 
-    @Test func `the next loop begins with what the last one did not finish`() async throws {
-        struct Trouble: Error {}
+    @Test func `a new loop resumes at the first unfinished record`() async throws {
+        struct InjectedError: Error {}
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<10)
         let member = await harness.cluster.join("g", topics: ["t"], harness.options())
-        await #expect(throws: Trouble.self) {
-            for try await event in member where event.record?.offset == 3 { throw Trouble() }
+        await #expect(throws: InjectedError.self) {
+            for try await event in member where event.record?.offset == 3 { throw InjectedError() }
         }
         var rest: [Int64] = []
         for try await event in member {
@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test(arguments: protocols)
-    func `a partition goes over in the middle of a batch, without a gap and without a record twice`(
+    func `a mid-batch rebalance causes no gaps or duplicates`(
         groupProtocol: GroupOptions.GroupProtocol
     ) async throws {
         let harness = try await ClientHarness(partitions: 2)
@@ -113,7 +113,7 @@ import Testing
         for partition in 0..<2 { #expect(seen[PartitionName("t", partition)] == Array(0..<Int64(produced))) }
     }
 
-    @Test func `who has lost a partition is told so, and gets no more of its records`() async throws {
+    @Test func `a member is notified of a lost partition and gets no more of its records`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<100)
         // The member sends no heartbeat within its session timeout.
@@ -145,7 +145,7 @@ import Testing
         await first.close()
     }
 
-    @Test func `a member that is cancelled leaves its record to the next`() async throws {
+    @Test func `a cancelled member does not commit its current record`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<10)
         let member = await harness.cluster.join("g", topics: ["t"], harness.options(commitInterval: .seconds(3600)))
@@ -175,7 +175,7 @@ import Testing
         await member.close()
     }
 
-    @Test func `reading goes on where it is told to`() async throws {
+    @Test func `reading continues at the seek offset`() async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.write(0..<10)
         let member = await harness.cluster.join("g", topics: ["t"], harness.options(commitInterval: .seconds(3600)))
@@ -194,7 +194,8 @@ import Testing
     @Test func `the deprecated options set the same values as the new ones`() {
         var old = GroupOptions()
         #expect(old.agreement == .classic && old.beginning == .latest)
-        let (agreement, beginning) = (GroupOptions.Agreement.broker, GroupOptions.Beginning.earliest)
+        let agreement = GroupOptions.Agreement.broker
+        let beginning = GroupOptions.Beginning.earliest
         old.agreement = agreement
         old.beginning = beginning
         #expect(old.groupProtocol == .broker && old.offsetReset == .earliest)
@@ -206,10 +207,11 @@ import Testing
 
     @available(*, deprecated)
     @Test(arguments: [false, true])
-    func `a paused partition brings no records until it resumes, also by the deprecated call`(isOld: Bool) async throws {
+    func `pause and resume work through the current and deprecated APIs`(isOld: Bool) async throws {
         let harness = try await ClientHarness(partitions: 2)
         let member = await harness.cluster.join("g", topics: ["t"], harness.options())
-        let (paused, other) = (PartitionName("t", 0), PartitionName("t", 1))
+        let paused = PartitionName("t", 0)
+        let other = PartitionName("t", 1)
         var read: [Int] = []
         for try await event in member {
             switch event {

@@ -2,9 +2,9 @@ import MartletClient
 import RunningProgram
 import Testing
 
-/// Logins by the public API.
+/// Tests authentication through the public API.
 @Suite struct LoginTests {
-    @Test func `a client with a password is let in, and one with a wrong password is told so`() async throws {
+    @Test func `a correct password authenticates and a wrong password is reported`() async throws {
         let broker = try RunningBroker([
             "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
             #"listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_ada="secret";"#,

@@ -2,7 +2,7 @@ import MartletClient
 import RunningProgram
 import Testing
 
-/// The promises of a share group's member to a Swift program.
+/// Tests share group membership through the public API.
 @Suite struct ShareMemberTests {
     /// A broker whose share groups settle fast, with ten records in the topic `t`.
     private func harness() async throws -> (broker: RunningBroker, cluster: Cluster) {
@@ -18,20 +18,20 @@ import Testing
         return (broker, cluster)
     }
 
-    @Test func `a record is accepted when the body of the loop has come to its end`() async throws {
-        struct Trouble: Error {}
+    @Test func `a record is accepted when the loop body completes`() async throws {
+        struct InjectedError: Error {}
         let (broker, cluster) = try await harness()
         let first = await cluster.share("g", topics: ["t"])
         var values: [String] = []
         do {
             for try await shared in first {
-                if shared.record.offset == 4 { throw Trouble() }
+                if shared.record.offset == 4 { throw InjectedError() }
                 values.append(shared.record.text ?? "")
             }
-        } catch is Trouble {}
+        } catch is InjectedError {}
         await first.close()
         #expect(values == ["0", "1", "2", "3"])
-        // The other member gets the rest: what the first one had begun, and what it had not.
+        // The second member gets the rest, including the record that the first member left unfinished.
         let second = await cluster.share("g", topics: ["t"])
         var counts: [Int64: Int] = [:]
         for try await shared in second {
@@ -43,7 +43,7 @@ import Testing
         _ = broker
     }
 
-    @Test func `several tasks say for themselves what became of their records`() async throws {
+    @Test func `records can be acknowledged explicitly`() async throws {
         let (broker, cluster) = try await harness()
         var options = ShareOptions()
         options.acceptsFinished = false

@@ -1,19 +1,22 @@
 import MartletClient
 import Testing
 
-/// What the transactions of a Swift program promise.
+/// Tests transactions through the public API.
 @Suite struct TransactionTests {
-    private struct Trouble: Error {}
+    private struct InjectedError: Error {}
 
-    private func values(_ harness: ClientHarness, of topic: String, committedOnly: Bool = true) async throws -> [String] {
+    private func values(_ harness: ClientHarness, of topic: String, committedOnly: Bool = true) async throws -> [String]
+    {
         var values: [String] = []
-        for try await record in try await harness.cluster.records(of: topic, stopsAtEnd: true, committedOnly: committedOnly) {
+        for try await record in try await harness.cluster.records(
+            of: topic, stopsAtEnd: true, committedOnly: committedOnly)
+        {
             values.append(String(decoding: record.value ?? [], as: UTF8.self))
         }
         return values.sorted()
     }
 
-    @Test func `records count when the body has returned, and not if it throws`() async throws {
+    @Test func `a transaction commits when its body returns and aborts if it throws`() async throws {
         let harness = try await ClientHarness(partitions: 3)
         let producer = try await harness.cluster.transactionalProducer("a")
         for round in 0..<4 {
@@ -23,10 +26,10 @@ import Testing
                         try await transaction.send(
                             OutgoingRecord(value: Array("\(round)-\(partition)".utf8), partition: partition), to: "t")
                     }
-                    if round % 2 == 1 { throw Trouble() }
+                    if round % 2 == 1 { throw InjectedError() }
                 }
                 #expect(round % 2 == 0)
-            } catch is Trouble {
+            } catch is InjectedError {
                 #expect(round % 2 == 1)
             }
         }
@@ -51,7 +54,7 @@ import Testing
     }
 
     @Test(arguments: [GroupOptions.GroupProtocol.classic, .broker])
-    func `a copy has each record once, though some rounds fail`(groupProtocol: GroupOptions.GroupProtocol) async throws {
+    func `a transactional copy is exactly once despite aborts`(groupProtocol: GroupOptions.GroupProtocol) async throws {
         let harness = try await ClientHarness(partitions: 1)
         try await harness.cluster.createTopic("copy", partitions: 2)
         try await harness.write(0..<20)
@@ -66,11 +69,11 @@ import Testing
                 try await producer.transaction { transaction in
                     try await transaction.send(OutgoingRecord(value: record.value), to: "copy")
                     try await transaction.commit(member, through: record)
-                    if fails { throw Trouble() }
+                    if fails { throw InjectedError() }
                 }
                 if record.offset == 19 { break }
-            } catch is Trouble {
-                // The record comes again.
+            } catch is InjectedError {
+                // The record is redelivered.
                 continue
             }
         }
@@ -80,14 +83,14 @@ import Testing
     }
 
     @Test(arguments: [GroupOptions.GroupProtocol.classic, .broker])
-    func `a transaction counts for nothing if another member has got the partition meanwhile`(
+    func `a transaction aborts if its partition was reassigned to another member`(
         groupProtocol: GroupOptions.GroupProtocol
     ) async throws {
         let harness = try await ClientHarness(partitions: 2)
         try await harness.cluster.createTopic("copy", partitions: 1)
         for partition in 0..<2 { try await harness.write(0..<1, to: partition) }
         var options = harness.options(groupProtocol)
-        // Half of it is how long the group waits for the body.
+        // The group waits half of this timeout for the loop body.
         options.rebalanceTimeout = .seconds(2)
         let producer = try await harness.cluster.transactionalProducer("slow")
         let slow = await harness.cluster.join("g", topics: ["t"], options)
@@ -96,7 +99,8 @@ import Testing
             guard let record = event.record else { continue }
             records[record.partition] = record
             guard records.count == 2 else { continue }
-            let (read, other) = (records, await harness.cluster.join("g", topics: ["t"], options))
+            let read = records
+            let other = await harness.cluster.join("g", topics: ["t"], options)
             let refusal = await #expect(throws: ClusterError.self) {
                 try await producer.transaction { transaction in
                     try await transaction.send(OutgoingRecord(text: "late"), to: "copy")

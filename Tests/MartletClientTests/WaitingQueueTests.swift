@@ -3,10 +3,10 @@ import Reactor
 import Synchronization
 import Testing
 
-/// The promises of the queue between the event loop and the reading task.
+/// Tests the queue between the event loop and the consuming task.
 @Suite struct WaitingQueueTests {
     /// Runs tasks only inside `run`.
-    private final class StepByStep: TaskExecutor {
+    private final class ManualTaskExecutor: TaskExecutor {
         private let jobs = Mutex<[UnownedJob]>([])
 
         func enqueue(_ job: consuming ExecutorJob) {
@@ -23,9 +23,9 @@ import Testing
         }
     }
 
-    @Test func `what was taken out again before its reader woke does not end the reading`() async throws {
-        let steps = StepByStep()
-        let inbox = WaitingQueue<Int, ClusterError>()
+    @Test func `the reader keeps waiting if a value is removed before it wakes`() async throws {
+        let steps = ManualTaskExecutor()
+        let inbox = BlockingQueue<Int, ClusterError>()
         let reader = Task(executorPreference: steps) { try await inbox.next() }
         steps.run()
         inbox.put(1)
@@ -37,8 +37,8 @@ import Testing
     }
 
     @Test(arguments: [true, false]) func `a cancelled reader gets nil`(isWaiting: Bool) async throws {
-        let steps = StepByStep()
-        let inbox = WaitingQueue<Int, ClusterError>()
+        let steps = ManualTaskExecutor()
+        let inbox = BlockingQueue<Int, ClusterError>()
         let reader = Task(executorPreference: steps) { try await inbox.next() }
         if isWaiting { steps.run() }
         reader.cancel()
@@ -46,8 +46,8 @@ import Testing
         #expect(try await reader.value == nil)
     }
 
-    @Test func `the first end counts, and comes after the values`() async throws {
-        let inbox = WaitingQueue<Int, CancellationError>()
+    @Test func `the first termination wins and is delivered after the queued values`() async throws {
+        let inbox = BlockingQueue<Int, CancellationError>()
         inbox.put(2)
         inbox.put(1, before: { _ in true })
         inbox.end(CancellationError())

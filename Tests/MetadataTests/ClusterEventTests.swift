@@ -36,7 +36,7 @@ import WireProtocol
         var plan = log.planReplicated(batches, at: Instant(nanoseconds: 0))
         try log.write(&plan)
         log.publish(plan)
-        let events = ClusterEventReader(log).newest(10, ClusterImage(clusterId: "c"))
+        let events = ClusterEventReader(log).newest(10, image: ClusterImage(clusterId: "c"))
         #expect(events.map(\.kind) == ["topic-created"] && events.first?.subjects == ["orders"])
     }
 }

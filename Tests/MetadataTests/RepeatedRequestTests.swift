@@ -10,18 +10,34 @@ import WireProtocol
     private static let id = Uuid(high: 1, low: 2)
 
     private static func topic(_ name: String?, _ id: Uuid = .zero) -> DeleteTopicsRequest.DeleteTopicState {
-        DeleteTopicsRequest.DeleteTopicState { ($0.name, $0.topicId) = (name, id) }
+        DeleteTopicsRequest.DeleteTopicState {
+            $0.name = name
+            $0.topicId = id
+        }
     }
 
-    private static func result(_ name: String?, _ id: Uuid, _ code: ErrorCode) -> DeleteTopicsResponse.DeletableTopicResult {
-        DeleteTopicsResponse.DeletableTopicResult { ($0.name, $0.topicId, $0.errorCode) = (name, id, code) }
+    private static func result(_ name: String?, _ id: Uuid, _ code: ErrorCode)
+        -> DeleteTopicsResponse.DeletableTopicResult
+    {
+        DeleteTopicsResponse.DeletableTopicResult {
+            $0.name = name
+            $0.topicId = id
+            $0.errorCode = code
+        }
     }
 
     @Test func `a deletion means the topic that had the name at first`() throws {
         var image = ClusterImage(clusterId: "c")
-        image.replay(.topic(TopicRecord { ($0.name, $0.topicId) = ("orders", Self.id) }), at: .zero)
+        image.replay(
+            .topic(
+                TopicRecord {
+                    $0.name = "orders"
+                    $0.topicId = Self.id
+                }), at: .zero)
         let other = Uuid(high: 3, low: 4)
-        let request = DeleteTopicsRequest { $0.topics = [Self.topic("orders"), Self.topic("gone"), Self.topic(nil, other)] }
+        let request = DeleteTopicsRequest {
+            $0.topics = [Self.topic("orders"), Self.topic("gone"), Self.topic(nil, other)]
+        }
         let again = try #require(request.repeated(image, version: 6))
         #expect(again.request.topics == [Self.topic(nil, Self.id), Self.topic("gone"), Self.topic(nil, other)])
         let response = DeleteTopicsResponse {

@@ -5,7 +5,9 @@ import Raft
 import Testing
 
 @Suite struct QuorumBoundsTests {
-    private static func key(_ id: Int32) -> ReplicaKey { ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(id))) }
+    private static func key(_ id: Int32) -> ReplicaKey {
+        ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(id)))
+    }
     private static let voters = VoterSet([1, 2, 3].map { Voter(key: key($0)) })
     private static func at(_ milliseconds: Int64) -> Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
 
@@ -83,7 +85,8 @@ import Testing
         let cases: [(Int32, QuorumError?)] = [(high + 1, nil), (Int32.max - 100_000, .invalidRequest)]
         for (epoch, error) in cases {
             let vote = QuorumRequest.Vote(
-                epoch: LeaderEpoch(epoch), candidate: Self.key(2), voter: Self.key(1), lastEpoch: LeaderEpoch(1), end: Offset(9),
+                epoch: LeaderEpoch(epoch), candidate: Self.key(2), voter: Self.key(1), lastEpoch: LeaderEpoch(1),
+                end: Offset(9),
                 isPreVote: false)
             var effects = quorum.receive(.vote(vote), token: 1, now: Self.at(1))
             if case .persist = effects.first { effects = quorum.workFinished(now: Self.at(2)) }
@@ -168,11 +171,13 @@ import Testing
         _ = quorum.start(now: Self.at(0))
         let asked = votes(quorum.tick(now: Self.at(3000)))
         let granted = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: true))
-        _ = quorum.receive(granted, to: try #require(asked.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3001))
+        _ = quorum.receive(
+            granted, to: try #require(asked.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3001))
         let real = votes(quorum.workFinished(now: Self.at(3002)))
         #expect(quorum.role == .candidate && real.count == 2)
         let rejected = QuorumResponse(epoch: quorum.epoch, leader: .none, body: .vote(isGranted: false))
-        _ = quorum.receive(rejected, to: try #require(real.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3003))
+        _ = quorum.receive(
+            rejected, to: try #require(real.first { $0.vote.voter == Self.key(2) }).id, now: Self.at(3003))
         let dead = try #require(real.first { $0.vote.voter == Self.key(3) })
         _ = quorum.failed(dead.id, isRefused: true, now: Self.at(3004))
         _ = quorum.tick(now: Self.at(3100))

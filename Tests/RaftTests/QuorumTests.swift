@@ -5,18 +5,22 @@ import Raft
 import Testing
 
 @Suite struct QuorumTests {
-    private static func key(_ id: Int32) -> ReplicaKey { ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(id))) }
+    private static func key(_ id: Int32) -> ReplicaKey {
+        ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(id)))
+    }
     private static let voters = VoterSet([1, 2, 3].map { Voter(key: key($0)) })
     private static func at(_ milliseconds: Int64) -> Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
 
     /// Replica 1 of three, with `count` entries of epoch 1, of which `committed` are.
     private static func replica(
-        _ id: Int32 = 1, entries count: Int64 = 5, committed: Int64 = 0, state: QuorumState = QuorumState(epoch: LeaderEpoch(1))
+        _ id: Int32 = 1, entries count: Int64 = 5, committed: Int64 = 0,
+        state: QuorumState = QuorumState(epoch: LeaderEpoch(1))
     ) -> Quorum {
         let epochs = count > 0 ? [(epoch: LeaderEpoch(1), start: Offset.zero)] : []
         return Quorum(
             local: key(id), voters: VoterHistory(voters), state: state,
-            log: LogOutline(start: .zero, end: Offset(count), epochs: epochs, snapshot: nil), committed: Offset(committed),
+            log: LogOutline(start: .zero, end: Offset(count), epochs: epochs, snapshot: nil),
+            committed: Offset(committed),
             settings: QuorumSettings(), seed: 7)
     }
 
@@ -55,7 +59,8 @@ import Testing
         #expect(isGranted(quorum.workFinished(now: Self.at(2))) == false)
         let lost = QuorumRequest.vote(
             QuorumRequest.Vote(
-                epoch: LeaderEpoch(2), candidate: Self.key(3), voter: ReplicaKey(id: NodeId(1), directory: Uuid(high: 9, low: 9)),
+                epoch: LeaderEpoch(2), candidate: Self.key(3),
+                voter: ReplicaKey(id: NodeId(1), directory: Uuid(high: 9, low: 9)),
                 lastEpoch: LeaderEpoch(1), end: Offset(5), isPreVote: false))
         let effects = quorum.receive(lost, token: 2, now: Self.at(3))
         guard case .respond(let response, 2) = effects.last else {
@@ -100,7 +105,8 @@ import Testing
         var quorum = Self.replica(committed: 5, state: QuorumState(epoch: LeaderEpoch(1), leader: NodeId(2)))
         guard case .send(_, _, let id) = quorum.start(now: Self.at(0)).first else { return }
         let response = QuorumResponse(
-            epoch: LeaderEpoch(1), leader: NodeId(2), body: .diverges(OffsetAndEpoch(end: Offset(3), epoch: LeaderEpoch(1))))
+            epoch: LeaderEpoch(1), leader: NodeId(2),
+            body: .diverges(OffsetAndEpoch(end: Offset(3), epoch: LeaderEpoch(1))))
         guard case .fault = quorum.receive(response, to: id, now: Self.at(1)).first else {
             Issue.record("it was cut")
             return
@@ -115,7 +121,8 @@ import Testing
         var effects = quorum.tick(now: Self.at(3000))
         for step in 0..<2 {
             let votes = effects.compactMap { effect -> UInt64? in
-                guard case .send(.vote(let vote), to: .voter(NodeId(2)), let id) = effect, vote.isPreVote == (step == 0) else {
+                guard case .send(.vote(let vote), to: .voter(NodeId(2)), let id) = effect, vote.isPreVote == (step == 0)
+                else {
                     return nil
                 }
                 return id
@@ -170,7 +177,8 @@ import Testing
     /// Replica 1, which leads alone and has committed the first entry of its epoch; replica 2 has fetched all.
     private static func loneLeader() throws -> Quorum {
         var quorum = Quorum(
-            local: key(1), voters: VoterHistory(VoterSet([Voter(key: key(1))])), state: QuorumState(epoch: LeaderEpoch(1)),
+            local: key(1), voters: VoterHistory(VoterSet([Voter(key: key(1))])),
+            state: QuorumState(epoch: LeaderEpoch(1)),
             log: LogOutline(start: .zero, end: .zero, epochs: [], snapshot: nil), committed: .zero,
             settings: QuorumSettings(), seed: 7)
         _ = quorum.start(now: at(0))
@@ -192,7 +200,9 @@ import Testing
     }
 
     @Test(arguments: [false, true])
-    func `who asks for it hears of a new voter when it is written, all others when it is committed`(isWritten: Bool) throws {
+    func `who asks for it hears of a new voter when it is written, all others when it is committed`(isWritten: Bool)
+        throws
+    {
         var quorum = try Self.loneLeader()
         let now = Self.at(100_000)
         let fetch = QuorumRequest.Fetch(
@@ -200,7 +210,8 @@ import Testing
             highWatermark: Offset(1), wait: .zero)
         _ = quorum.receive(.fetch(fetch), token: 2, now: now)
         let change = quorum.changeVoters(
-            .add(Voter(key: Self.key(2))), token: 9, deadline: now + .seconds(5), finishesWhenWritten: isWritten, now: now)
+            .add(Voter(key: Self.key(2))), token: 9, deadline: now + .seconds(5), finishesWhenWritten: isWritten,
+            now: now)
         guard case .appendVoters(let voters)? = change.first else {
             Issue.record("the change was refused: \(change)")
             return
@@ -215,7 +226,9 @@ import Testing
         #expect(last.contains(.commit(Offset(2))) && last.contains(told) == !isWritten)
     }
 
-    @Test func `voters that the configuration names are named by the log when all have fetched, and go on committing`() throws {
+    @Test func `voters that the configuration names are named by the log when all have fetched, and go on committing`()
+        throws
+    {
         let names = [1, 2, 3].map { Voter(key: ReplicaKey(id: NodeId($0))) }
         var quorum = Quorum(
             local: Self.key(1), voters: VoterHistory(VoterSet(names)), state: QuorumState(epoch: LeaderEpoch(1)),
@@ -225,7 +238,8 @@ import Testing
         var effects = quorum.tick(now: Self.at(3000))
         for step in 0..<2 {
             let votes = effects.compactMap { effect -> UInt64? in
-                guard case .send(.vote(let vote), to: .voter(NodeId(2)), let id) = effect, vote.isPreVote == (step == 0) else {
+                guard case .send(.vote(let vote), to: .voter(NodeId(2)), let id) = effect, vote.isPreVote == (step == 0)
+                else {
                     return nil
                 }
                 return id
@@ -249,7 +263,9 @@ import Testing
                 EntryBatch(base: Offset(base), end: Offset(base + 1), epoch: quorum.epoch), voters: voters, now: now)
             _ = quorum.synced(upTo: Offset(base + 1), now: now)
         }
-        func name() -> [Quorum.Effect] { quorum.changeVoters(.recordInLog, token: 9, deadline: now + .seconds(5), now: now) }
+        func name() -> [Quorum.Effect] {
+            quorum.changeVoters(.recordInLog, token: 9, deadline: now + .seconds(5), now: now)
+        }
         append(0)
         #expect(fetch(2, 1).contains(.commit(Offset(1))))
         // The third has not said where its log is.
@@ -279,8 +295,10 @@ import Testing
 
     @Test func `a log that is cut to nothing takes entries of an earlier epoch than it had`() throws {
         var quorum = Quorum(
-            local: Self.key(1), voters: VoterHistory(Self.voters), state: QuorumState(epoch: LeaderEpoch(3), leader: NodeId(2)),
-            log: LogOutline(start: .zero, end: Offset(1), epochs: [(LeaderEpoch(2), .zero)], snapshot: nil), committed: .zero,
+            local: Self.key(1), voters: VoterHistory(Self.voters),
+            state: QuorumState(epoch: LeaderEpoch(3), leader: NodeId(2)),
+            log: LogOutline(start: .zero, end: Offset(1), epochs: [(LeaderEpoch(2), .zero)], snapshot: nil),
+            committed: .zero,
             settings: QuorumSettings(), seed: 7)
         func fetchId(_ effects: [Quorum.Effect]) -> UInt64? {
             for case .send(.fetch, _, let id) in effects { return id }

@@ -8,7 +8,7 @@ import Testing
     private static func at(_ seconds: Int64) -> Instant { Instant(nanoseconds: seconds * 1_000_000_000) }
 
     @Test func `bytes since the last snapshot make one due, but only when something is committed`() {
-        var schedule = SnapshotSchedule(bytesMax: 100, intervalMax: nil, bytes: 40, now: Self.at(0))
+        var schedule = SnapshotSchedule(maxBytes: 100, maxInterval: nil, bytes: 40, now: Self.at(0))
         schedule.appended(60)
         #expect(!schedule.isDue(at: Self.at(0)))
         schedule.committed()
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test func `time makes one due if anything was committed since the last`() {
-        var schedule = SnapshotSchedule(bytesMax: 100, intervalMax: .seconds(10), bytes: 0, now: Self.at(5))
+        var schedule = SnapshotSchedule(maxBytes: 100, maxInterval: .seconds(10), bytes: 0, now: Self.at(5))
         #expect(schedule.dueAt == nil && !schedule.isDue(at: Self.at(100)))
         schedule.committed()
         #expect(schedule.dueAt == Self.at(15))
@@ -37,8 +37,8 @@ import Testing
     ]
 
     private func start(bytes: Int?, age: Duration?, now: Int64 = 3000) -> Offset {
-        SnapshotRetention(bytesMax: bytes, ageMax: age).start(
-            Self.snapshots, Self.segments, start: .zero, now: Timestamp(milliseconds: now))
+        SnapshotRetention(maxBytes: bytes, maxAge: age).start(
+            Self.snapshots, segments: Self.segments, start: .zero, now: Timestamp(milliseconds: now))
     }
 
     @Test func `the oldest snapshots go until log and snapshots are small enough, but never the newest`() {

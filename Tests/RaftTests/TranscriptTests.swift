@@ -54,7 +54,8 @@ import Testing
 
     @Test func `pre-vote`() throws {
         var (quorum, leader, others) = try Self.settled(
-            "A follower that was cut off asks for pre-votes, raises no epoch, and does not depose the leader when it is back.")
+            "A follower that was cut off asks for pre-votes, raises no epoch, and does not depose the leader when it is back."
+        )
         quorum.forgetStart()
         quorum.disconnect(others[0])
         quorum.wait(.seconds(6))

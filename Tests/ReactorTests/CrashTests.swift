@@ -1,24 +1,24 @@
-// What a process says that ends by a defect, each time in a process of its own.
+// Tests the log line of a crashing process. Each test runs in a child process.
 
 import Glibc
 import Reactor
 import Testing
 
-/// Uses stack until there is none.
-@inline(never) private func sink(_ depth: Int, _ known: inout [Int]) -> Int {
+/// Recurses until the stack overflows.
+@inline(never) private func overflowStack(_ depth: Int, _ known: inout [Int]) -> Int {
     guard depth < .max else { return 0 }
     known[0] = depth
-    return sink(depth + 1, &known) &+ known[0]
+    return overflowStack(depth + 1, &known) &+ known[0]
 }
 
 @Suite struct CrashTests {
-    /// The last line on standard error; a debug build of Swift speaks before it.
+    /// Returns the last FATAL line on standard error. Debug builds print Swift's own message before it.
     private static func lastLine(_ result: ExitTest.Result) -> String {
         let text = String(decoding: result.standardErrorContent, as: UTF8.self)
         return text.split(separator: "\n").last { $0.contains(" FATAL broker ") }.map(String.init) ?? text
     }
 
-    @Test func `a failed check leaves a line in the log, and the process ends by its signal`() async throws {
+    @Test func `a trap is logged and the process exits with its signal`() async throws {
         let result = try await #require(processExitsWith: .failure, observing: [\.standardErrorContent]) {
             Process.logCrashes(version: "1.2.3")
             let values = [1]
@@ -32,18 +32,18 @@ import Testing
         #expect(line.contains(" address=0x") && line.contains(" calls=0x") && line.hasSuffix(" version=1.2.3"))
     }
 
-    @Test func `a thread without any stack left leaves the line, too`() async throws {
+    @Test func `a stack overflow is logged`() async throws {
         let result = try await #require(processExitsWith: .signal(SIGSEGV), observing: [\.standardErrorContent]) {
             Process.logCrashes(version: "1.2.3")
             Thread(name: "deep", stackSize: 1 << 20) {
                 var known = [0]
-                print(sink(0, &known))
+                print(overflowStack(0, &known))
             }.join()
         }
         #expect(Self.lastLine(result).contains("memory that is not its own; this is a defect"))
     }
 
-    @Test func `an abort leaves the line, too`() async throws {
+    @Test func `an abort is logged`() async throws {
         let result = try await #require(processExitsWith: .signal(SIGABRT), observing: [\.standardErrorContent]) {
             Process.logCrashes(version: "1.2.3")
             abort()

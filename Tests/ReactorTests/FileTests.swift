@@ -19,27 +19,27 @@ private func allocatedBytes(_ path: String) -> Int {
 @Suite struct FileTests {
     private let files: any FileSystem = RealFileSystem()
 
-    @Test func `a file is read to its end unless that is too far away`() throws {
-        try withFolder { folder in
+    @Test func `a file is read completely unless it exceeds the limit`() throws {
+        try withDirectory { directory in
             let content = pattern(200_000)
-            try files.open("\(folder)/f", .create).write([ByteSlice(content)], at: 0)
-            #expect(try InputFile.contents(of: "\(folder)/f", limit: content.count)?.array == content)
-            #expect(try InputFile.contents(of: "\(folder)/f", limit: content.count - 1) == nil)
+            try files.open("\(directory)/f", mode: .create).write([ByteSlice(content)], at: 0)
+            #expect(try InputFile.contents(of: "\(directory)/f", limit: content.count)?.array == content)
+            #expect(try InputFile.contents(of: "\(directory)/f", limit: content.count - 1) == nil)
             #expect(try InputFile.contents(of: "/dev/zero", limit: 1 << 20) == nil)
         }
     }
 
-    @Test func `a path that the system cannot look at is not missing`() throws {
-        try withFolder { folder in
-            #expect(files.isMissing("\(folder)/f"))
-            #expect(!files.isMissing(folder))
-            #expect(!files.isMissing("\(folder)/" + String(repeating: "f", count: 300)))
+    @Test func `a path that cannot be inspected is not reported as missing`() throws {
+        try withDirectory { directory in
+            #expect(files.isMissing("\(directory)/f"))
+            #expect(!files.isMissing(directory))
+            #expect(!files.isMissing("\(directory)/" + String(repeating: "f", count: 300)))
         }
     }
 
-    @Test func `reads back what gathered writes wrote, more pieces than one call takes`() throws {
-        try withFolder { folder in
-            let file = try files.open("\(folder)/f", .create)
+    @Test func `a vectored write handles more buffers than one system call accepts`() throws {
+        try withDirectory { directory in
+            let file = try files.open("\(directory)/f", mode: .create)
             let slices = (0..<3000).map { ByteSlice(pattern($0 % 7)) }
             try file.write(slices, at: 5)
             let expected = slices.flatMap(\.array)
@@ -55,23 +55,23 @@ private func allocatedBytes(_ path: String) -> Int {
         }
     }
 
-    @Test func `space is given before it is written, and returned, and the size of the file stays`() throws {
-        try withFolder { folder in
-            let file = try files.open("\(folder)/f", .create)
+    @Test func `preallocating and releasing space leaves the file size unchanged`() throws {
+        try withDirectory { directory in
+            let file = try files.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(5000))], at: 0)
             // Not every file system can do it.
             guard file.allocate(5000..<3 << 20) else { return }
             #expect(try file.size() == 5000)
-            #expect(allocatedBytes("\(folder)/f") >= 3 << 20)
+            #expect(allocatedBytes("\(directory)/f") >= 3 << 20)
             #expect(try file.read(at: 0, count: 10_000).array == pattern(5000))
             try file.truncate(to: 5000)
-            #expect(allocatedBytes("\(folder)/f") < 1 << 20)
+            #expect(allocatedBytes("\(directory)/f") < 1 << 20)
             #expect(try file.read(at: 0, count: 10_000).array == pattern(5000))
         }
     }
 
     @Test func `writes and reads go on after short and interrupted calls`() throws {
-        try withFolder { folder in
+        try withDirectory { directory in
             let writes = Script([3, -Int(EINTR), 1, 20, -Int(EINTR)])
             let reads = Script([1, -Int(EINTR), 5, 2])
             let syncs = Script([-Int(EINTR)])
@@ -79,7 +79,7 @@ private func allocatedBytes(_ path: String) -> Int {
             calls.onWrite = { _ in writes.next }
             calls.onRead = { _ in reads.next }
             calls.onSync = { _ in syncs.next }
-            let file = try RealFileSystem(calls: calls).open("\(folder)/f", .create)
+            let file = try RealFileSystem(calls: calls).open("\(directory)/f", mode: .create)
             try file.write((1...40).map { ByteSlice(pattern($0)) }, at: 0)
             try file.sync()
             let expected = (1...40).flatMap { pattern($0) }
@@ -88,9 +88,9 @@ private func allocatedBytes(_ path: String) -> Int {
         }
     }
 
-    @Test func `a full or failing disk is an error of the call that met it`() throws {
-        try withFolder { folder in
-            let path = "\(folder)/f"
+    @Test func `disk errors are thrown by the failing call`() throws {
+        try withDirectory { directory in
+            let path = "\(directory)/f"
             var calls = ScriptedCalls()
             let writes = Script([2, -Int(ENOSPC), -Int(EIO)])
             calls.onWrite = { _ in writes.next }
@@ -98,30 +98,38 @@ private func allocatedBytes(_ path: String) -> Int {
             let syncs = Script([-Int(EIO)])
             calls.onSync = { _ in syncs.next }
             calls.onTruncate = { _ in -Int(EIO) }
-            let file = try RealFileSystem(calls: calls).open(path, .create)
+            let file = try RealFileSystem(calls: calls).open(path, mode: .create)
             let data = [ByteSlice([1, 2, 3])]
-            #expect(throws: FileError(.noSpace, "pwritev", path: path, errno: ENOSPC)) { try file.write(data, at: 0) }
-            #expect(throws: FileError(.inputOutput, "pwritev", path: path, errno: EIO)) { try file.write(data, at: 0) }
-            #expect(throws: FileError(.inputOutput, "pread", path: path, errno: EIO)) { try file.read(at: 0, count: 1) }
-            #expect(throws: FileError(.notSynced, "fdatasync", path: path, errno: EIO)) { try file.sync() }
-            #expect(throws: FileError(.inputOutput, "ftruncate", path: path, errno: EIO)) { try file.truncate(to: 0) }
+            #expect(throws: FileError(.noSpace, operation: "pwritev", path: path, errno: ENOSPC)) {
+                try file.write(data, at: 0)
+            }
+            #expect(throws: FileError(.inputOutput, operation: "pwritev", path: path, errno: EIO)) {
+                try file.write(data, at: 0)
+            }
+            #expect(throws: FileError(.inputOutput, operation: "pread", path: path, errno: EIO)) {
+                try file.read(at: 0, count: 1)
+            }
+            #expect(throws: FileError(.notSynced, operation: "fdatasync", path: path, errno: EIO)) { try file.sync() }
+            #expect(throws: FileError(.inputOutput, operation: "ftruncate", path: path, errno: EIO)) {
+                try file.truncate(to: 0)
+            }
         }
     }
 
-    @Test func `a failed sync is not tried again by itself`() throws {
-        try withFolder { folder in
+    @Test func `a failed sync is not retried`() throws {
+        try withDirectory { directory in
             let syncs = Script([-Int(EIO), -Int(EINTR)])
             var calls = ScriptedCalls()
             calls.onSync = { _ in syncs.next }
-            let file = try RealFileSystem(calls: calls).open("\(folder)/f", .create)
+            let file = try RealFileSystem(calls: calls).open("\(directory)/f", mode: .create)
             #expect(throws: FileError.self) { try file.sync() }
             #expect(!syncs.isDone)
         }
     }
 
-    @Test func `a lock refuses a second taker, in this process and in another, until it ends`() throws {
-        try withFolder { folder in
-            let path = "\(folder)/.lock"
+    @Test func `a file lock is exclusive within and across processes until released`() throws {
+        try withDirectory { directory in
+            let path = "\(directory)/.lock"
             var lock: (any FileLock)? = try files.lock(path)
             let refusal = #expect(throws: FileError.self) { try files.lock(path) }
             #expect(refusal?.kind == .locked)
@@ -133,7 +141,7 @@ private func allocatedBytes(_ path: String) -> Int {
         }
     }
 
-    /// Whether another process is refused a POSIX lock as Java takes it.
+    /// Whether another process fails to acquire the kind of POSIX lock that Java uses.
     private func isRefusedElsewhere(_ path: String) -> Bool {
         let program = "import fcntl,sys\nf=open(sys.argv[1],'r+')\nfcntl.lockf(f,fcntl.LOCK_EX|fcntl.LOCK_NB)"
         let words = ["python3", "-c", program, path]
@@ -146,9 +154,9 @@ private func allocatedBytes(_ path: String) -> Int {
         return status != 0
     }
 
-    @Test func `a window reads what the file holds, and big-endian integers`() throws {
-        try withFolder { folder in
-            let file = try files.open("\(folder)/f", .create)
+    @Test func `a mapped window reads bytes and big-endian integers`() throws {
+        try withDirectory { directory in
+            let file = try files.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(10_000))], at: 0)
             let window = try file.window(count: 10_000)
             let block = Memory(capacity: 100)
@@ -160,19 +168,20 @@ private func allocatedBytes(_ path: String) -> Int {
             let growing = try file.window(count: 100_000)
             #expect(throws: FileError.self) { try growing.load(Int64.self, at: 50_000) }
             try file.write([ByteSlice(pattern(60_000))], at: 0)
-            #expect(try growing.load(UInt32.self, at: 50_000) == ByteSlice(pattern(60_000)).load(UInt32.self, at: 50_000))
+            #expect(
+                try growing.load(UInt32.self, at: 50_000) == ByteSlice(pattern(60_000)).load(UInt32.self, at: 50_000))
         }
     }
 
-    @Test func `a file that becomes shorter under its window is an error, and the process lives`() throws {
+    @Test func `reading a truncated mapped file throws instead of crashing`() throws {
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-        try withFolder { folder in
-            let file = try real.environment.fileSystem.open("\(folder)/f", .create)
+        try withDirectory { directory in
+            let file = try real.environment.fileSystem.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(100_000))], at: 0)
             let window = try file.window(count: 100_000)
             try file.truncate(to: 4096)
             let block = Memory(capacity: 100_000)
-            let error = FileError(.inputOutput, "read mapping", path: "\(folder)/f", errno: EIO)
+            let error = FileError(.inputOutput, operation: "read mapping", path: "\(directory)/f", errno: EIO)
             for _ in 0..<3 {
                 #expect(throws: error) { try window.copy(at: 50_000, count: 8, into: block) }
                 #expect(throws: error) { try window.copy(at: 0, count: 100_000, into: block) }
@@ -183,48 +192,49 @@ private func allocatedBytes(_ path: String) -> Int {
         }
     }
 
-    @Test func `folders are made with those above them, listed by bytes, and removed when empty`() throws {
-        try withFolder { folder in
-            try files.createDirectory("\(folder)/a/b/c")
-            try files.createDirectory("\(folder)/a/b/c")
-            for name in ["10", "9", "é", "Z"] { _ = try files.open("\(folder)/a/\(name)", .create) }
-            let names = try files.entries("\(folder)/a")
+    @Test func `directories are created recursively, listed in byte order, and removed if empty`() throws {
+        try withDirectory { directory in
+            try files.createDirectory("\(directory)/a/b/c")
+            try files.createDirectory("\(directory)/a/b/c")
+            for name in ["10", "9", "é", "Z"] { _ = try files.open("\(directory)/a/\(name)", mode: .create) }
+            let names = try files.entries("\(directory)/a")
             #expect(names.map(\.name) == ["10", "9", "Z", "b", "é"])
             #expect(names.map(\.isDirectory) == [false, false, false, true, false])
-            let failure = #expect(throws: FileError.self) { try files.remove("\(folder)/a") }
+            let failure = #expect(throws: FileError.self) { try files.remove("\(directory)/a") }
             #expect(failure?.kind == .notEmpty)
-            try files.remove("\(folder)/a/b/c")
-            try files.remove("\(folder)/a/Z")
-            try files.syncDirectory("\(folder)/a")
-            #expect(try files.entries("\(folder)/a/b").isEmpty)
-            let file = #expect(throws: FileError.self) { try files.createDirectory("\(folder)/a/9") }
+            try files.remove("\(directory)/a/b/c")
+            try files.remove("\(directory)/a/Z")
+            try files.syncDirectory("\(directory)/a")
+            #expect(try files.entries("\(directory)/a/b").isEmpty)
+            let file = #expect(throws: FileError.self) { try files.createDirectory("\(directory)/a/9") }
             #expect(file?.kind == .exists)
         }
     }
 
-    @Test func `names are replaced in one step, and what is missing is told`() throws {
-        try withFolder { folder in
-            let (first, second) = ("\(folder)/1", "\(folder)/2")
-            try files.open(first, .create).write([ByteSlice([1])], at: 0)
-            try files.open(second, .create).write([ByteSlice([2, 2])], at: 0)
+    @Test func `rename replaces its target, and missing files are reported`() throws {
+        try withDirectory { directory in
+            let first = "\(directory)/1"
+            let second = "\(directory)/2"
+            try files.open(first, mode: .create).write([ByteSlice([1])], at: 0)
+            try files.open(second, mode: .create).write([ByteSlice([2, 2])], at: 0)
             try files.rename(first, to: second)
             #expect(try files.attributes(first) == nil)
             #expect(try files.attributes("\(second)/x") == nil)
             let found = try #require(try files.attributes(second))
             #expect(found.size == 1 && !found.isDirectory && found.modified > 1_600_000_000_000)
             for mode in [OpenMode.read, .update] {
-                let failure = #expect(throws: FileError.self) { try files.open(first, mode) }
-                #expect(failure == FileError(.notFound, "open", path: first, errno: ENOENT))
+                let failure = #expect(throws: FileError.self) { try files.open(first, mode: mode) }
+                #expect(failure == FileError(.notFound, operation: "open", path: first, errno: ENOENT))
             }
-            #expect(try files.open(second, .replace).size() == 0)
-            let space = try files.space(folder)
+            #expect(try files.open(second, mode: .replace).size() == 0)
+            let space = try files.space(directory)
             #expect(space.total >= space.free && space.free > 0)
         }
     }
 
     @Test func `bytes just written are in memory`() throws {
-        try withFolder { folder in
-            let file = try files.open("\(folder)/f", .create)
+        try withDirectory { directory in
+            let file = try files.open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(100_000))], at: 0)
             let window = try file.window(count: 100_000)
             #expect(window.isResident(0..<100_000))

@@ -12,22 +12,22 @@ private let loopback = SocketAddress(host: "127.0.0.1", port: 0)
 
 private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 8) } }
 
-/// Serves one connection whose kernel is `calls`; the answer to any bytes is `pieces`.
+/// Serves one connection through the scripted system calls `calls`, responding to any input with `pieces`.
 private func exchange(
     _ calls: ScriptedCalls, pieces: @escaping @Sendable () -> [Outgoing] = { [] },
-    _ body: (PlainPeer, Inbox<Event>) throws -> Void
+    _ body: (BlockingSocketClient, Inbox<Event>) throws -> Void
 ) throws {
-    try withWorld(loops: 1, calls: calls) { world in
+    try withEnvironment(loops: 1, calls: calls) { environment in
         let server = Inbox<Event>()
-        let listener = try world.network.listen(loopback) { transport in
+        let listener = try environment.network.listen(loopback) { transport in
             transport.start(Recorder(transport, server) { transport, _ in transport.send(pieces()) })
         }
-        try body(PlainPeer(port: listener.address.port), server)
+        try body(BlockingSocketClient(port: listener.address.port), server)
     }
 }
 
 @Suite struct KernelTests {
-    @Test func `a socket without bytes after all, and an interrupted read, are read again`() throws {
+    @Test func `a read is retried after EAGAIN and EINTR`() throws {
         let script = Script([-Int(EAGAIN), -Int(EINTR), 1, -Int(EAGAIN), 2])
         var calls = ScriptedCalls()
         calls.onReceive = { _ in script.next }
@@ -46,12 +46,12 @@ private func exchange(
             calls.onReceive = { _ in script.next }
             try exchange(calls) { peer, server in
                 peer.write([1])
-                #expect(server.waitForClose() == .failed(NetworkError(kind, "recv", errno: number)))
+                #expect(server.waitForClose() == .failed(NetworkError(kind, operation: "recv", errno: number)))
             }
         }
     }
 
-    @Test func `sends go on after short, interrupted and refused calls, without loss or repetition`() throws {
+    @Test func `sends resume after short writes, EINTR and EAGAIN without loss or duplicates`() throws {
         let script = Script([1, -Int(EINTR), 3, -Int(EAGAIN), 100, -Int(EAGAIN), -Int(EINTR), 5000, 1])
         var calls = ScriptedCalls()
         calls.onSend = { _ in script.next }
@@ -71,28 +71,28 @@ private func exchange(
         calls.onSend = { _ in script.next }
         try exchange(calls, pieces: { [.bytes(ByteSlice(pattern(100)))] }) { peer, server in
             peer.write([1])
-            #expect(server.waitForClose() == .failed(NetworkError(.reset, "sendmsg", errno: EPIPE)))
+            #expect(server.waitForClose() == .failed(NetworkError(.reset, operation: "sendmsg", errno: EPIPE)))
             #expect(peer.read(100).count == 10)
             #expect(server.values.count == 2)
         }
     }
 
     @Test func `a file that became shorter than its region closes the connection`() throws {
-        try withFolder { folder in
-            let file = try RealFileSystem().open("\(folder)/f", .create)
+        try withDirectory { directory in
+            let file = try RealFileSystem().open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(1000))], at: 0)
             try exchange(ScriptedCalls(), pieces: { [.file(FileRegion(source: file, position: 0, count: 2000))] }) {
                 peer, server in
                 peer.write([1])
                 #expect(peer.read(2000) == pattern(1000))
-                #expect(server.waitForClose() == .failed(NetworkError(.shortFile, "sendfile")))
+                #expect(server.waitForClose() == .failed(NetworkError(.shortFile, operation: "sendfile")))
             }
         }
     }
 
     @Test func `a disk error while sending a file closes the connection, not the process`() throws {
-        try withFolder { folder in
-            let file = try RealFileSystem().open("\(folder)/f", .create)
+        try withDirectory { directory in
+            let file = try RealFileSystem().open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(pattern(1000))], at: 0)
             let script = Script([-Int(EINTR), 400, -Int(EAGAIN), -Int(EIO)])
             var calls = ScriptedCalls()
@@ -101,49 +101,49 @@ private func exchange(
                 peer, server in
                 peer.write([1])
                 #expect(peer.read(1000) == Array(pattern(1000).prefix(400)))
-                #expect(server.waitForClose() == .failed(NetworkError(.other, "sendfile", errno: EIO)))
+                #expect(server.waitForClose() == .failed(NetworkError(.other, operation: "sendfile", errno: EIO)))
             }
         }
     }
 
-    @Test func `a connection sends no more than its share in a turn, others come in between`() throws {
-        try withFolder { folder in
+    @Test func `a connection sends at most its budget per loop iteration`() throws {
+        try withDirectory { directory in
             let content = pattern(2_000_000)
-            let file = try RealFileSystem().open("\(folder)/f", .create)
+            let file = try RealFileSystem().open("\(directory)/f", mode: .create)
             try file.write([ByteSlice(content)], at: 0)
-            let log = TurnLog()
-            try withWorld(loops: 1, calls: TurnCounting(log: log)) { world in
-                log.loop.withLock { $0 = world.loops[0] as? RealLoop }
+            let log = IterationLog()
+            try withEnvironment(loops: 1, calls: IterationRecordingCalls(log: log)) { environment in
+                log.loop.withLock { $0 = environment.loops[0] as? RealLoop }
                 let server = Inbox<Event>()
-                let listener = try world.network.listen(loopback) { transport in
+                let listener = try environment.network.listen(loopback) { transport in
                     transport.start(
                         Recorder(transport, server) { transport, _ in
                             transport.send([.file(FileRegion(source: file, position: 0, count: content.count))])
                             transport.send([.bytes(ByteSlice(content))])
                         })
                 }
-                let peer = PlainPeer(port: listener.address.port)
+                let peer = BlockingSocketClient(port: listener.address.port)
                 peer.write([1])
                 #expect(peer.read(content.count * 2) == content + content)
-                // The last call notes what it sent after the peer can have it.
-                _ = world.inside { $0.index }
+                // The last call records its byte count only after the peer may have received the bytes.
+                _ = environment.inside { $0.index }
                 let sums = log.sent.withLock { Array($0.values) }
                 #expect(sums.reduce(0, +) == content.count * 2)
-                #expect(sums.max() ?? 0 <= SocketTransport.sendShare + SocketTransport.sendRest)
-                #expect(sums.count >= content.count * 2 / SocketTransport.sendShare)
+                #expect(sums.max() ?? 0 <= SocketTransport.sendBudgetBytes + SocketTransport.sendSlackBytes)
+                #expect(sums.count >= content.count * 2 / SocketTransport.sendBudgetBytes)
                 log.loop.withLock { $0 = nil }
             }
         }
     }
 
-    @Test func `a connection sends less in a turn beside one with small responses`() throws {
+    @Test func `the send budget shrinks when another connection sends small responses`() throws {
         let content = ByteSlice(pattern(2_000_000))
-        let log = TurnLog()
-        try withWorld(loops: 1, calls: TurnCounting(log: log)) { world in
-            log.loop.withLock { $0 = world.loops[0] as? RealLoop }
+        let log = IterationLog()
+        try withEnvironment(loops: 1, calls: IterationRecordingCalls(log: log)) { environment in
+            log.loop.withLock { $0 = environment.loops[0] as? RealLoop }
             let server = Inbox<Event>()
             let first = Mutex<Confined<any Transport>?>(nil)
-            let listener = try world.network.listen(loopback) { transport in
+            let listener = try environment.network.listen(loopback) { transport in
                 transport.start(
                     Recorder(transport, server) { transport, _ in
                         let own = Confined(transport, to: transport.loop)
@@ -152,26 +152,27 @@ private func exchange(
                         if other != nil { transport.send([.bytes(content)]) }
                     })
             }
-            let (quiet, reader) = (PlainPeer(port: listener.address.port), PlainPeer(port: listener.address.port))
+            let quiet = BlockingSocketClient(port: listener.address.port)
+            let reader = BlockingSocketClient(port: listener.address.port)
             quiet.write([1])
             #expect(quiet.read(1).count == 1)
             reader.write([1])
             #expect(reader.read(content.count) == content.array)
-            _ = world.inside { $0.index }
-            // Later turns depend on the clock.
+            _ = environment.inside { $0.index }
+            // Later iterations depend on the clock.
             let sums = log.sent.withLock { $0.sorted { $0.key < $1.key }.map(\.value) }
-            #expect(sums[0] == 1 && sums[1] > 1 && sums[1] <= SocketTransport.politeShare + 1)
+            #expect(sums[0] == 1 && sums[1] > 1 && sums[1] <= SocketTransport.reducedSendBudgetBytes + 1)
             log.loop.withLock { $0 = nil }
         }
     }
 
-    @Test func `one connection is read once in a turn`() throws {
-        let log = TurnLog()
-        try withWorld(loops: 1, calls: TurnCounting(log: log)) { world in
-            log.loop.withLock { $0 = world.loops[0] as? RealLoop }
+    @Test func `a connection is read once per loop iteration`() throws {
+        let log = IterationLog()
+        try withEnvironment(loops: 1, calls: IterationRecordingCalls(log: log)) { environment in
+            log.loop.withLock { $0 = environment.loops[0] as? RealLoop }
             let server = Inbox<Event>()
-            let listener = try world.network.listen(loopback) { $0.start(Recorder($0, server)) }
-            let peer = PlainPeer(port: listener.address.port)
+            let listener = try environment.network.listen(loopback) { $0.start(Recorder($0, server)) }
+            let peer = BlockingSocketClient(port: listener.address.port)
             peer.write(pattern(4_000_000))
             peer.endSending()
             #expect(server.waitForClose() == .endOfStream)
@@ -181,7 +182,7 @@ private func exchange(
         }
     }
 
-    @Test func `without free descriptors accepting pauses and goes on later`() throws {
+    @Test func `accept pauses when descriptors run out and resumes later`() throws {
         let attempts = Mutex(0)
         let script = Script([-Int(EMFILE), -Int(ECONNABORTED), -Int(EMFILE)])
         var calls = ScriptedCalls()
@@ -198,35 +199,35 @@ private func exchange(
     }
 }
 
-/// What happened in which turn of a loop.
-private final class TurnLog: Sendable {
+/// The sends and reads of each event-loop iteration.
+private final class IterationLog: Sendable {
     let loop = Mutex<RealLoop?>(nil)
     let sent = Mutex<[UInt64: Int]>([:])
     let reads = Mutex<[UInt64]>([])
 
     /// Called by the loop's own thread.
-    var turn: UInt64 { loop.withLock { $0?.turn } ?? 0 }
+    var iteration: UInt64 { loop.withLock { $0?.iteration } ?? 0 }
 
     func add(_ count: Int) -> Int {
-        let turn = turn
-        if count > 0 { sent.withLock { $0[turn, default: 0] += count } }
+        let iteration = iteration
+        if count > 0 { sent.withLock { $0[iteration, default: 0] += count } }
         return count
     }
 }
 
-/// The real kernel, with a log of what is sent and read in each turn.
-private struct TurnCounting: SystemCalls {
+/// Real system calls that record the sends and reads of each event-loop iteration.
+private struct IterationRecordingCalls: SystemCalls {
     let real = LinuxCalls()
-    let log: TurnLog
+    let log: IterationLog
 
     func receive(_ socket: Int32, into target: UnsafeMutableRawBufferPointer) -> Int {
-        let turn = log.turn
-        log.reads.withLock { $0.append(turn) }
+        let iteration = log.iteration
+        log.reads.withLock { $0.append(iteration) }
         return unsafe real.receive(socket, into: target)
     }
 
-    func send(_ socket: Int32, _ pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
-        log.add(unsafe real.send(socket, pieces, more: more))
+    func send(_ socket: Int32, chunks pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
+        log.add(unsafe real.send(socket, chunks: pieces, more: more))
     }
 
     func sendFile(_ socket: Int32, from file: Int32, at position: Int, count: Int) -> Int {
@@ -239,12 +240,12 @@ private struct TurnCounting: SystemCalls {
         unsafe real.read(file, at: position, into: target)
     }
 
-    func write(_ file: Int32, at position: Int, _ pieces: UnsafeBufferPointer<martlet_piece>) -> Int {
-        unsafe real.write(file, at: position, pieces)
+    func write(_ file: Int32, at position: Int, chunks pieces: UnsafeBufferPointer<martlet_piece>) -> Int {
+        unsafe real.write(file, at: position, chunks: pieces)
     }
 
     func sync(_ file: Int32) -> Int32 { real.sync(file) }
-    func syncFolder(_ folder: Int32) -> Int32 { real.syncFolder(folder) }
-    func syncDisk(_ folder: Int32) -> Int32 { real.syncDisk(folder) }
+    func syncDirectory(_ directory: Int32) -> Int32 { real.syncDirectory(directory) }
+    func syncDisk(_ directory: Int32) -> Int32 { real.syncDisk(directory) }
     func truncate(_ file: Int32, to size: Int) -> Int32 { real.truncate(file, to: size) }
 }

@@ -7,9 +7,9 @@ import Testing
 
 @Suite struct LoopTests {
     @Test func `messages of one thread run in the order of the posts`() throws {
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<Int>()
-            for number in 0..<10_000 { world.loops[0].post { inbox.put(number) } }
+            for number in 0..<10_000 { environment.loops[0].post { inbox.put(number) } }
             inbox.wait { $0.count == 10_000 }
             #expect(inbox.values == Array(0..<10_000))
         }
@@ -30,9 +30,10 @@ import Testing
     }
 
     @Test func `an idle loop is woken from other threads, every time`() throws {
-        try withWorld(loops: 2) { world in
+        try withEnvironment(loops: 2) { environment in
             let inbox = Inbox<Int>()
-            let (left, right) = (world.loops[0], world.loops[1])
+            let left = environment.loops[0]
+            let right = environment.loops[1]
             @Sendable func bounce(_ number: Int) {
                 if number == 2000 { return inbox.put(number) }
                 (number % 2 == 0 ? left : right).post { bounce(number + 1) }
@@ -43,9 +44,9 @@ import Testing
     }
 
     @Test func `timers run by instant, and in the order of scheduling at the same instant`() throws {
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<Int>()
-            world.loops[0].post { [loop = world.loops[0]] in
+            environment.loops[0].post { [loop = environment.loops[0]] in
                 let start = loop.now
                 for (number, delay) in [(4, 3), (1, 1), (2, 1), (3, 2), (5, 3), (0, -5)] {
                     _ = loop.schedule(at: start + .milliseconds(delay)) { inbox.put(number) }
@@ -57,9 +58,9 @@ import Testing
     }
 
     @Test func `a timer is never early`() throws {
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<Bool>()
-            world.loops[0].post { [loop = world.loops[0], clock = world.clock] in
+            environment.loops[0].post { [loop = environment.loops[0], clock = environment.clock] in
                 for delay in 1...20 {
                     let due = loop.now + .microseconds(delay * 300)
                     _ = loop.schedule(at: due) { inbox.put(clock.now >= due && loop.now >= due) }
@@ -71,9 +72,9 @@ import Testing
     }
 
     @Test func `a cancelled timer does not run, and cancelling twice touches no other`() throws {
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<Int>()
-            world.loops[0].post { [loop = world.loops[0]] in
+            environment.loops[0].post { [loop = environment.loops[0]] in
                 let start = loop.now
                 let first = loop.schedule(at: start + .milliseconds(1)) { inbox.put(1) }
                 loop.cancel(first)
@@ -90,10 +91,10 @@ import Testing
         }
     }
 
-    @Test func `what proceeds runs after its step and before the next message`() throws {
-        try withWorld(loops: 1) { world in
+    @Test func `runNext runs after the current step and before the next message`() throws {
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<String>()
-            world.loops[0].post { [loop = world.loops[0]] in
+            environment.loops[0].post { [loop = environment.loops[0]] in
                 loop.post { inbox.put("message") }
                 loop.runNext {
                     inbox.put("step")
@@ -106,10 +107,10 @@ import Testing
         }
     }
 
-    @Test func `steps without end do not keep messages from running`() throws {
-        try withWorld(loops: 1) { world in
+    @Test func `an endless runNext chain does not starve messages`() throws {
+        try withEnvironment(loops: 1) { environment in
             let inbox = Inbox<Int>()
-            let loop = world.loops[0]
+            let loop = environment.loops[0]
             loop.post {
                 func chain() { if inbox.values.isEmpty { loop.runNext { chain() } } }
                 chain()
@@ -119,7 +120,7 @@ import Testing
         }
     }
 
-    @Test func `the pool runs everything, also what is queued when it stops`() {
+    @Test func `the pool drains its queue when it stops`() {
         let pool = ThreadPool()
         pool.start(count: 3, stackSize: 512 << 10)
         let inbox = Inbox<Int>()
@@ -128,7 +129,7 @@ import Testing
         #expect(inbox.values.sorted() == Array(0..<5000))
     }
 
-    @Test func `signals of the process arrive inside loop 0`() throws {
+    @Test func `process signals are delivered on loop 0`() throws {
         let real = try RealEnvironment.make(loopCount: 2, poolThreads: 1)
         real.start()
         let inbox = Inbox<ProcessSignal>()
@@ -146,7 +147,7 @@ import Testing
         real.join()
     }
 
-    @Test func `loops end by themselves when they are stopped with work to do`() throws {
+    @Test func `stopped loops exit despite pending work`() throws {
         for _ in 0..<20 {
             let real = try RealEnvironment.make(loopCount: 3, poolThreads: 1)
             real.start()

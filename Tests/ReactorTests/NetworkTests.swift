@@ -12,24 +12,24 @@ private let loopback = SocketAddress(host: "127.0.0.1", port: 0)
 
 /// Listens and gives each connection to a recorder.
 private func serve(
-    _ world: Environment, _ inbox: Inbox<Event>, _ answer: @escaping @Sendable (any Transport, ByteSlice) -> Void
+    _ environment: Environment, _ inbox: Inbox<Event>, _ respond: @escaping @Sendable (any Transport, ByteSlice) -> Void
 ) throws -> any ListeningSocket {
-    try world.network.listen(loopback) { transport in transport.start(Recorder(transport, inbox, answer)) }
+    try environment.network.listen(loopback) { transport in transport.start(Recorder(transport, inbox, respond)) }
 }
 
 private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 8) } }
 
 @Suite struct NetworkTests {
     @Test func `echoes over many connections at once`() throws {
-        try withWorld { world in
+        try withEnvironment { environment in
             let server = Inbox<Event>()
-            let listener = try serve(world, server) { $0.send([.bytes($1)]) }
+            let listener = try serve(environment, server) { $0.send([.bytes($1)]) }
             let done = Inbox<Bool>()
             let payload = pattern(200_000)
             for number in 0..<100 {
-                let loop = world.loops[number % 2]
+                let loop = environment.loops[number % 2]
                 loop.post {
-                    world.network.connect(listener.address, on: loop) { result in
+                    environment.network.connect(listener.address, on: loop) { result in
                         guard case .success(let transport) = result else { return done.put(false) }
                         let client = Inbox<Event>()
                         var count = 0
@@ -50,33 +50,33 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `what was sent is freed while the rest waits for its reader`() throws {
+    @Test func `sent buffers are freed while the rest is still queued`() throws {
         struct Watched: Sendable { weak var memory: Memory? }
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let watched = Inbox<Watched>()
-            let listener = try serve(world, Inbox<Event>()) { transport, bytes in
+            let listener = try serve(environment, Inbox<Event>()) { transport, bytes in
                 let memory = Memory(capacity: bytes.count)
                 memory.copy(bytes, to: 0)
                 watched.put(Watched(memory: memory))
                 let rest = ByteSlice([UInt8](repeating: 0, count: 32 << 20))
                 transport.send([.bytes(ByteSlice(memory, offset: 0, count: bytes.count)), .bytes(rest)])
             }
-            let peer = PlainPeer(port: listener.address.port, receiveBuffer: 4096)
+            let peer = BlockingSocketClient(port: listener.address.port, receiveBuffer: 4096)
             peer.write([7])
             #expect(peer.read(2) == [7, 0])
-            #expect(world.inside { _ in watched.values.map { $0.memory == nil } } == [true])
+            #expect(environment.inside { _ in watched.values.map { $0.memory == nil } } == [true])
         }
     }
 
-    @Test func `what patient peers say arrives, while they keep on saying something and after a silence`() throws {
-        try withWorld(loops: 1) { world in
+    @Test func `deferred connections deliver data both when busy and after being idle`() throws {
+        try withEnvironment(loops: 1) { environment in
             let server = Inbox<Event>()
-            let listener = try serve(world, server) { transport, bytes in
+            let listener = try serve(environment, server) { transport, bytes in
                 transport.setDeferred(bytes.array.first != 0)
                 transport.send([.bytes(bytes)])
             }
-            let peers = (0..<600).map { _ in PlainPeer(port: listener.address.port) }
-            // The first byte makes patient, then many at once, each after its answer, and a silence in between.
+            let peers = (0..<600).map { _ in BlockingSocketClient(port: listener.address.port) }
+            // The first byte makes a connection deferred. All peers then send in rounds, followed by one peer alone.
             for value in UInt8(1)...20 {
                 for peer in peers { peer.write([value]) }
                 for peer in peers { #expect(peer.read(1) == [value]) }
@@ -85,7 +85,7 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
                 peers[0].write([value])
                 #expect(peers[0].read(1) == [value])
             }
-            // In a hurry again, and one that goes.
+            // Leave deferred mode, enter it again, and then disconnect one peer.
             for peer in peers { peer.write([0]) }
             for peer in peers { #expect(peer.read(1) == [0]) }
             for peer in peers { peer.write([1]) }
@@ -95,34 +95,38 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    /// Together where the kernel has something for it, and one by one.
+    /// Covers both batched system calls, where the kernel supports them, and individual calls.
     @Test(arguments: [LinuxCalls() as any SystemCalls, ScriptedCalls()])
-    func `what many patient peers say at once is answered whole and in order`(calls: any SystemCalls) throws {
-        try withWorld(loops: 1, calls: calls) { world in
+    func `concurrent deferred connections are echoed completely and in order`(calls: any SystemCalls) throws {
+        try withEnvironment(loops: 1, calls: calls) { environment in
             let server = Inbox<Event>()
-            let listener = try world.network.listen(loopback) { transport in
+            let listener = try environment.network.listen(loopback) { transport in
                 let recorder = Recorder(transport, server) { transport, bytes in
                     transport.setDeferred(true)
-                    // A copy, since the next bytes come to the same place; in two parts, as if there were two requests.
+                    // Copy the bytes because the receive buffer is reused. Send two parts, as if there were two
+                    // requests.
                     let copy = ByteSlice(bytes.array)
                     transport.send([.bytes(copy[0..<copy.count / 2])])
                     transport.send([.bytes(copy[copy.count / 2..<copy.count])])
                 }
-                // As one who waits for the rest of a frame.
-                recorder.target = ReceiveTarget(transport.loop.buffers.allocate(capacity: 200), offset: 7, capacity: 100)
+                // Act like a handler that is waiting for the rest of a frame.
+                recorder.target = ReceiveTarget(
+                    transport.loop.buffers.allocate(capacity: 200), offset: 7, capacity: 100)
                 transport.start(recorder)
             }
-            let peers = (0..<300).map { _ in PlainPeer(port: listener.address.port) }
+            let peers = (0..<300).map { _ in BlockingSocketClient(port: listener.address.port) }
             for size in [1, 99, 100, 101, 255, 256, 257, 5000] {
                 for (index, peer) in peers.enumerated() { peer.write([UInt8(index & 127)] + pattern(size)) }
-                for (index, peer) in peers.enumerated() { #expect(peer.read(size + 1) == [UInt8(index & 127)] + pattern(size)) }
+                for (index, peer) in peers.enumerated() {
+                    #expect(peer.read(size + 1) == [UInt8(index & 127)] + pattern(size))
+                }
             }
             peers[0].reset()
             peers[1].endSending()
             withExtendedLifetime(peers) {
                 #expect(server.wait { events in events.count { if case .closed = $0 { true } else { false } } == 2 })
             }
-            // The end comes with the last bytes: a few, and as many as are received together.
+            // EOF arrives with the last bytes: either a few, or a full batched read.
             let sizes = [10, 256]
             for (index, peer) in peers[2...].enumerated() {
                 peer.write(pattern(sizes[index % 2]))
@@ -136,17 +140,17 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
     }
 
     @Test(arguments: [LinuxCalls() as any SystemCalls, ScriptedCalls()])
-    func `what patient peers say while they are not read is not lost, nor their end`(calls: any SystemCalls) throws {
-        try withWorld(loops: 1, calls: calls) { world in
+    func `paused deferred connections lose neither data nor EOF`(calls: any SystemCalls) throws {
+        try withEnvironment(loops: 1, calls: calls) { environment in
             let server = Inbox<Event>()
-            let listener = try serve(world, server) { transport, bytes in
+            let listener = try serve(environment, server) { transport, bytes in
                 transport.setDeferred(true)
                 transport.send([.bytes(ByteSlice(bytes.array))])
                 transport.setReading(false)
                 let loop = transport.loop
                 _ = loop.schedule(at: loop.now + .microseconds(Int64(bytes.count) * 100)) { transport.setReading(true) }
             }
-            let peers = (0..<200).map { _ in PlainPeer(port: listener.address.port) }
+            let peers = (0..<200).map { _ in BlockingSocketClient(port: listener.address.port) }
             for size in 1...40 { for peer in peers { peer.write(pattern(size)) } }
             for peer in peers { peer.endSending() }
             let all = (1...40).flatMap { pattern($0) }
@@ -157,48 +161,48 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `what the peer has not taken is dropped when an outgoing connection is closed`() throws {
-        try withWorld(loops: 1) { world in
+    @Test func `closing an outgoing connection discards data that the peer has not read`() throws {
+        try withEnvironment(loops: 1) { environment in
             let server = Inbox<Event>()
-            let listener = try world.network.listen(loopback) { transport in
+            let listener = try environment.network.listen(loopback) { transport in
                 transport.setReading(false)
                 transport.start(Recorder(transport, server))
             }
-            world.loops[0].post {
-                world.network.connect(listener.address, on: world.loops[0]) { result in
+            environment.loops[0].post {
+                environment.network.connect(listener.address, on: environment.loops[0]) { result in
                     guard case .success(let transport) = result else { return server.put(.closed(.closedHere)) }
                     transport.start(Recorder(transport, Inbox<Event>()))
                     transport.send([.bytes(ByteSlice(pattern(100_000)))])
                     transport.close()
                 }
             }
-            // Else it would lie there to be read, after what came by a later connection.
+            // Otherwise the peer could read the stale data after data from a newer connection.
             guard case .failed = server.waitForClose() else { return #expect(Bool(false), "\(server.values)") }
         }
     }
 
     @Test func `serves two thousand connections, spread evenly over the loops`() throws {
-        try withWorld { world in
+        try withEnvironment { environment in
             let server = Inbox<Event>()
             let places = Inbox<Int>()
-            let listener = try world.network.listen(loopback) { transport in
+            let listener = try environment.network.listen(loopback) { transport in
                 places.put(transport.loop.index)
                 transport.start(Recorder(transport, server) { $0.send([.bytes($1)]) })
             }
-            let peers = (0..<2000).map { _ in PlainPeer(port: listener.address.port) }
+            let peers = (0..<2000).map { _ in BlockingSocketClient(port: listener.address.port) }
             for peer in peers { peer.write([1, 2, 3]) }
             for peer in peers { #expect(peer.read(3) == [1, 2, 3]) }
             #expect(places.values.filter { $0 == 0 }.count == 1000)
         }
     }
 
-    @Test func `tells both addresses and the port that was asked for as 0`() throws {
-        try withWorld { world in
+    @Test func `reports both addresses and the ephemeral port`() throws {
+        try withEnvironment { environment in
             let inbox = Inbox<[SocketAddress]>()
-            let listener = try world.network.listen(SocketAddress(host: "", port: 0)) {
+            let listener = try environment.network.listen(SocketAddress(host: "", port: 0)) {
                 inbox.put([$0.localAddress, $0.remoteAddress])
             }
-            let peer = PlainPeer(port: listener.address.port)
+            let peer = BlockingSocketClient(port: listener.address.port)
             let addresses = inbox.first() ?? []
             #expect(listener.address.port != 0)
             #expect(addresses.map(\.host) == ["127.0.0.1", "127.0.0.1"])
@@ -208,10 +212,10 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
     }
 
     @Test func `the end of the peer's stream closes after all bytes were delivered`() throws {
-        try withWorld { world in
+        try withEnvironment { environment in
             let server = Inbox<Event>()
-            let listener = try serve(world, server) { _, _ in }
-            let peer = PlainPeer(port: listener.address.port)
+            let listener = try serve(environment, server) { _, _ in }
+            let peer = BlockingSocketClient(port: listener.address.port)
             peer.write(pattern(100_000))
             peer.endSending()
             #expect(server.waitForClose() == .endOfStream)
@@ -219,12 +223,14 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `a reset is told as a reset, also while reading is stopped`() throws {
-        try withWorld { world in
+    @Test func `a connection reset is reported even while reading is paused`() throws {
+        try withEnvironment { environment in
             for pauses in [false, true] {
                 let server = Inbox<Event>()
-                let listener = try serve(world, server) { transport, _ in if pauses { transport.setReading(false) } }
-                let peer = PlainPeer(port: listener.address.port)
+                let listener = try serve(environment, server) { transport, _ in
+                    if pauses { transport.setReading(false) }
+                }
+                let peer = BlockingSocketClient(port: listener.address.port)
                 peer.write([1])
                 server.wait { !$0.isEmpty }
                 peer.reset()
@@ -237,21 +243,21 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `reading that was stopped gives nothing until it is resumed`() throws {
-        try withWorld { world in
+    @Test func `paused reading delivers nothing until resumed`() throws {
+        try withEnvironment { environment in
             let server = Inbox<Event>()
             let kept = Inbox<Confined<any Transport>>()
-            let listener = try serve(world, server) { transport, _ in
+            let listener = try serve(environment, server) { transport, _ in
                 if kept.values.isEmpty {
                     transport.setReading(false)
                     kept.put(Confined(transport, to: transport.loop))
                 }
             }
-            let peer = PlainPeer(port: listener.address.port)
+            let peer = BlockingSocketClient(port: listener.address.port)
             peer.write([1])
             let transport = try #require(kept.first())
             peer.write([2])
-            for _ in 0..<50 { _ = world.inside(0) { _ in } }
+            for _ in 0..<50 { _ = environment.inside(0) { _ in } }
             #expect(server.receivedBytes == [1])
             let loop = transport.confinement as? any EventLoop
             loop?.post { transport.value.setReading(true) }
@@ -261,35 +267,35 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
     }
 
     @Test func `sends what is queued before it closes`() throws {
-        try withWorld { world in
+        try withEnvironment { environment in
             let server = Inbox<Event>()
             let answer = pattern(3_000_000)
-            let listener = try serve(world, server) { transport, _ in
+            let listener = try serve(environment, server) { transport, _ in
                 transport.send([.bytes(ByteSlice(answer))])
                 transport.closeAfterSending()
                 transport.send([.bytes(ByteSlice([9]))])
             }
-            let peer = PlainPeer(port: listener.address.port)
+            let peer = BlockingSocketClient(port: listener.address.port)
             peer.write([1])
             #expect(peer.read(answer.count + 1) == answer)
             #expect(server.waitForClose() == .closedHere)
         }
     }
 
-    @Test func `sends files between bytes, and as they were written`() throws {
-        try withFolder { folder in
-            try withWorld { world in
+    @Test func `sends file regions interleaved with bytes`() throws {
+        try withDirectory { directory in
+            try withEnvironment { environment in
                 let content = pattern(1_500_000)
-                let file = try world.fileSystem.open("\(folder)/f", .create)
+                let file = try environment.fileSystem.open("\(directory)/f", mode: .create)
                 try file.write([ByteSlice(content)], at: 0)
                 let server = Inbox<Event>()
-                let listener = try serve(world, server) { transport, _ in
+                let listener = try serve(environment, server) { transport, _ in
                     transport.send([
                         .bytes(ByteSlice([1, 2])), .file(FileRegion(source: file, position: 7, count: 1_000_000)),
                         .bytes(.empty), .bytes(ByteSlice([3])), .file(FileRegion(source: file, position: 0, count: 1)),
                     ])
                 }
-                let peer = PlainPeer(port: listener.address.port)
+                let peer = BlockingSocketClient(port: listener.address.port)
                 peer.write([1])
                 let expected = [1, 2] + content[7..<1_000_007] + [3, content[0]]
                 #expect(peer.read(expected.count) == expected)
@@ -297,11 +303,11 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `receives into the place that the handler names`() throws {
-        try withWorld { world in
+    @Test func `receives into the handler's buffer`() throws {
+        try withEnvironment { environment in
             let inbox = Inbox<Event>()
             let inPlace = Inbox<Bool>()
-            let listener = try world.network.listen(loopback) { transport in
+            let listener = try environment.network.listen(loopback) { transport in
                 let block = Memory(capacity: 1000)
                 let recorder = Recorder(transport, inbox) { _, bytes in
                     inPlace.put(bytes.memory === block && bytes.offset == 100 && bytes.count <= 50)
@@ -309,7 +315,7 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
                 recorder.target = ReceiveTarget(block, offset: 100, capacity: 50)
                 transport.start(recorder)
             }
-            let peer = PlainPeer(port: listener.address.port)
+            let peer = BlockingSocketClient(port: listener.address.port)
             peer.write(pattern(500))
             peer.endSending()
             #expect(inbox.waitForClose() == .endOfStream)
@@ -319,14 +325,14 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
     }
 
     @Test func `slices that are held are not overwritten by later bytes`() throws {
-        try withWorld(loops: 1) { world in
+        try withEnvironment(loops: 1) { environment in
             let server = Inbox<Event>()
             let held = Mutex<[ByteSlice]>([])
-            let listener = try serve(world, server) { transport, bytes in
+            let listener = try serve(environment, server) { transport, bytes in
                 held.withLock { $0.append(bytes) }
                 transport.send([.bytes(ByteSlice([1]))])
             }
-            let peer = PlainPeer(port: listener.address.port)
+            let peer = BlockingSocketClient(port: listener.address.port)
             for number in 0..<300 {
                 peer.write([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 1000))
                 while held.withLock({ $0.reduce(0) { $0 + $1.count } }) < (number + 1) * 1000 { _ = peer.read(1) }
@@ -338,17 +344,17 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `connecting says why it failed, and never before it returns`() throws {
-        try withWorld { world in
-            let unused = try world.network.listen(loopback) { _ in }
+    @Test func `a failed connect reports its reason asynchronously`() throws {
+        try withEnvironment { environment in
+            let unused = try environment.network.listen(loopback) { _ in }
             unused.close()
             let port = unused.address.port
             let outcomes = Inbox<NetworkError.Kind?>()
-            let loop = world.loops[0]
+            let loop = environment.loops[0]
             for (index, host) in ["127.0.0.1", "localhost", "no-such-host.invalid"].enumerated() {
                 loop.post {
                     var isReturned = false
-                    world.network.connect(SocketAddress(host: host, port: port), on: loop) { result in
+                    environment.network.connect(SocketAddress(host: host, port: port), on: loop) { result in
                         guard isReturned, case .failure(let error) = result else { return outcomes.put(nil) }
                         outcomes.put(error.kind)
                     }
@@ -361,24 +367,24 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
-    @Test func `a closed listener refuses, and its port can be taken again`() throws {
-        try withWorld { world in
-            let first = try world.network.listen(loopback) { _ in }
-            #expect(throws: NetworkError(.addressInUse, "listen", errno: EADDRINUSE)) {
-                try world.network.listen(first.address) { _ in }
+    @Test func `a listener's port can be reused only after it is closed`() throws {
+        try withEnvironment { environment in
+            let first = try environment.network.listen(loopback) { _ in }
+            #expect(throws: NetworkError(.addressInUse, operation: "listen", errno: EADDRINUSE)) {
+                try environment.network.listen(first.address) { _ in }
             }
             first.close()
-            let second = try world.network.listen(first.address) { _ in }
+            let second = try environment.network.listen(first.address) { _ in }
             #expect(second.address == first.address)
         }
     }
 
-    @Test func `stopping closes every connection and tells its handler`() throws {
+    @Test func `stopping closes every connection and notifies its handler`() throws {
         let server = Inbox<Event>()
-        var peers: [PlainPeer] = []
-        try withWorld { world in
-            let listener = try serve(world, server) { _, _ in }
-            peers = (0..<20).map { _ in PlainPeer(port: listener.address.port) }
+        var peers: [BlockingSocketClient] = []
+        try withEnvironment { environment in
+            let listener = try serve(environment, server) { _, _ in }
+            peers = (0..<20).map { _ in BlockingSocketClient(port: listener.address.port) }
             for peer in peers { peer.write([1]) }
             server.wait { $0.count == 20 }
         }

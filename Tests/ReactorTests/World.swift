@@ -1,4 +1,4 @@
-// What the tests of this room share: a running environment, a blocking peer, and a kernel that answers as told.
+// Shared test helpers: a running environment, a blocking socket client, and scripted system calls.
 
 import Basics
 import Bytes
@@ -10,7 +10,7 @@ import Synchronization
 import TestKit
 
 /// Runs `body` with a started environment and stops it afterwards.
-func withWorld(
+func withEnvironment(
     loops: Int = 2, calls: any SystemCalls = LinuxCalls(), _ body: (Environment) throws -> Void
 ) throws {
     var settings = RealEnvironment.Settings(loopCount: loops, poolThreads: 2)
@@ -34,14 +34,14 @@ extension Environment {
     }
 }
 
-/// What a connection told its handler.
+/// A callback that a connection made to its handler.
 enum Event: Hashable, Sendable {
     case received([UInt8])
     case sent(unsent: Int)
     case closed(CloseReason)
 }
 
-/// A handler that writes down what it hears, and answers with `answer`.
+/// A handler that records its callbacks and passes received bytes to a closure.
 final class Recorder: TransportHandler {
     let transport: any Transport
     let inbox: Inbox<Event>
@@ -86,7 +86,7 @@ extension Inbox<Event> {
 }
 
 /// A blocking client written with plain system calls.
-final class PlainPeer {
+final class BlockingSocketClient {
     let socket: Int32
 
     init(port: UInt16, receiveBuffer: Int32 = 0) {
@@ -145,22 +145,22 @@ final class PlainPeer {
     }
 }
 
-/// A kernel that answers from a script where there is one, and else is the real one. `nil` means the real call.
+/// System calls whose results a test can override. A hook that returns `nil` lets the real call run.
 struct ScriptedCalls: SystemCalls {
-    typealias Answer = @Sendable (Int) -> Int?
+    typealias Hook = @Sendable (Int) -> Int?
 
     let real = LinuxCalls()
-    /// Given the room, the count asked for.
-    var onReceive: Answer = { _ in nil }
-    var onSend: Answer = { _ in nil }
-    var onSendFile: Answer = { _ in nil }
-    var onAccept: Answer = { _ in nil }
-    var onRead: Answer = { _ in nil }
-    var onWrite: Answer = { _ in nil }
-    var onSync: Answer = { _ in nil }
-    var onTruncate: Answer = { _ in nil }
+    /// Receives the buffer capacity, which is the requested byte count.
+    var onReceive: Hook = { _ in nil }
+    var onSend: Hook = { _ in nil }
+    var onSendFile: Hook = { _ in nil }
+    var onAccept: Hook = { _ in nil }
+    var onRead: Hook = { _ in nil }
+    var onWrite: Hook = { _ in nil }
+    var onSync: Hook = { _ in nil }
+    var onTruncate: Hook = { _ in nil }
 
-    /// A positive answer limits the call; one of 0 or below is its result.
+    /// A positive scripted value caps the call's byte count. Zero or a negative value is returned as the result.
     private func play(_ answer: Int?, _ count: Int, _ call: (Int) -> Int) -> Int {
         guard let answer else { return call(count) }
         return answer > 0 ? call(min(answer, count)) : answer
@@ -172,9 +172,11 @@ struct ScriptedCalls: SystemCalls {
         }
     }
 
-    func send(_ socket: Int32, _ pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
+    func send(_ socket: Int32, chunks pieces: UnsafeBufferPointer<martlet_piece>, more: Bool) -> Int {
         let count = unsafe pieces.reduce(0) { unsafe $0 + $1.count }
-        return play(onSend(count), count) { unsafe first(pieces, $0) { unsafe real.send(socket, $0, more: more) } }
+        return play(onSend(count), count) {
+            unsafe first(pieces, $0) { unsafe real.send(socket, chunks: $0, more: more) }
+        }
     }
 
     func sendFile(_ socket: Int32, from file: Int32, at position: Int, count: Int) -> Int {
@@ -192,19 +194,21 @@ struct ScriptedCalls: SystemCalls {
         }
     }
 
-    func write(_ file: Int32, at position: Int, _ pieces: UnsafeBufferPointer<martlet_piece>) -> Int {
+    func write(_ file: Int32, at position: Int, chunks pieces: UnsafeBufferPointer<martlet_piece>) -> Int {
         let count = unsafe pieces.reduce(0) { unsafe $0 + $1.count }
-        return play(onWrite(count), count) { unsafe first(pieces, $0) { unsafe real.write(file, at: position, $0) } }
+        return play(onWrite(count), count) {
+            unsafe first(pieces, $0) { unsafe real.write(file, at: position, chunks: $0) }
+        }
     }
 
     func sync(_ file: Int32) -> Int32 { onSync(0).map { Int32($0) } ?? real.sync(file) }
-    func syncFolder(_ folder: Int32) -> Int32 { onSync(0).map { Int32($0) } ?? real.syncFolder(folder) }
-    func syncDisk(_ folder: Int32) -> Int32 { onSync(0).map { Int32($0) } ?? real.syncDisk(folder) }
+    func syncDirectory(_ directory: Int32) -> Int32 { onSync(0).map { Int32($0) } ?? real.syncDirectory(directory) }
+    func syncDisk(_ directory: Int32) -> Int32 { onSync(0).map { Int32($0) } ?? real.syncDisk(directory) }
     func truncate(_ file: Int32, to size: Int) -> Int32 {
         onTruncate(size).map { Int32($0) } ?? real.truncate(file, to: size)
     }
 
-    /// The pieces cut to `limit` bytes.
+    /// Invokes `call` with the buffers truncated to `limit` bytes.
     private func first(
         _ pieces: UnsafeBufferPointer<martlet_piece>, _ limit: Int, _ call: (UnsafeBufferPointer<martlet_piece>) -> Int
     ) -> Int {
@@ -219,18 +223,18 @@ struct ScriptedCalls: SystemCalls {
     }
 }
 
-/// Gives its answers one after the other, then `nil` for ever.
+/// Returns scripted results in order, and then always `nil`.
 final class Script: Sendable {
-    private let answers: Mutex<[Int?]>
+    private let results: Mutex<[Int?]>
 
-    init(_ answers: [Int?]) { self.answers = Mutex(answers.reversed()) }
+    init(_ results: [Int?]) { self.results = Mutex(results.reversed()) }
 
-    var next: Int? { answers.withLock { $0.popLast() } ?? nil }
-    var isDone: Bool { answers.withLock { $0.isEmpty } }
+    var next: Int? { results.withLock { $0.popLast() } ?? nil }
+    var isDone: Bool { results.withLock { $0.isEmpty } }
 }
 
-/// Runs `body` with the path of an empty folder that is removed afterwards.
-func withFolder(_ body: (String) throws -> Void) throws {
+/// Runs `body` with an empty temporary directory that is removed afterwards.
+func withDirectory(_ body: (String) throws -> Void) throws {
     let files = RealFileSystem()
     let path = "/tmp/martlet-reactor-\(getpid())-\(SystemRandom().next())"
     try files.createDirectory(path)

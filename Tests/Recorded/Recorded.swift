@@ -13,24 +13,24 @@ package enum Recorded {
     }
 
     /// Where the files lie that `README.md` beside this file lists. They are for reading only.
-    package static var folder: URL { get throws { try unpacked.get() } }
+    package static var directory: URL { get throws { try unpacked.get() } }
 
     package static func bytes(_ name: String) throws -> [UInt8] {
-        Array(try Data(contentsOf: try folder.appendingPathComponent(name)))
+        Array(try Data(contentsOf: try directory.appendingPathComponent(name)))
     }
 
     package static func text(_ name: String) throws -> String { String(decoding: try bytes(name), as: UTF8.self) }
 
     /// Unpacks an archive, such as `data-clean`, below `path`. With `members`, only files whose paths match it.
     package static func unpack(_ archive: String, to path: String, members: String = "*") throws {
-        let file = try folder.appendingPathComponent("\(archive).tar")
+        let file = try directory.appendingPathComponent("\(archive).tar")
         try run(
             URL(fileURLWithPath: "/usr/bin/env"), ["tar", "-xf", file.path, "-C", path, "--wildcards", members])
     }
 
     private static func run(_ program: URL, _ arguments: [String]) throws {
-        let folder = try TemporaryFolder()
-        let errors = folder.url.appendingPathComponent("errors")
+        let directory = try TemporaryDirectory()
+        let errors = directory.url.appendingPathComponent("errors")
         let code = try Spawned(program, arguments, variables: [:], input: nil, output: nil, errors: errors).wait()
         if code != 0 {
             let text = try String(contentsOf: errors, encoding: .utf8)

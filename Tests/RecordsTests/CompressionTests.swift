@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct CompressionTests {
     @Test(arguments: CompressionType.allCases)
-    func `gives back what it took, at every level and size`(type: CompressionType) throws {
+    func `round-trips at every level and size`(type: CompressionType) throws {
         let levels: [Int?] = [nil] + (type.levels.map { [-99, 1, 5, 9, 12, 17, 22, 99, $0.lowerBound] } ?? [1])
         for size in [0, 1, 7, 4096, 32_768, 65_537, 300_000] {
             let bytes = compressible(size, seed: UInt64(size))
@@ -24,10 +24,10 @@ import Testing
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `refuses more bytes than the length of a batch can say`(type: CompressionType) {
-        // The system gives memory when it is written to, and nobody writes here.
+    func `rejects input larger than the maximum batch length`(type: CompressionType) {
+        // The OS allocates pages on first write, and this buffer is never written.
         let bytes = ByteSlice(Memory(capacity: 1 << 31), offset: 0, count: 1 << 31)
-        #expect(throws: CompressionError.tooLarge(limit: BatchHeader.payloadMax)) { try type.compress(bytes) }
+        #expect(throws: CompressionError.tooLarge(limit: BatchHeader.maxPayload)) { try type.compress(bytes) }
     }
 
     @Test(arguments: CompressionType.allCases)
@@ -35,7 +35,7 @@ import Testing
         let bytes = compressible(200_000, seed: 5)
         let small = try type.compress(bytes)
         for capacity in [1, 13, 4096, 1 << 20] {
-            let decompressor = try Decompressor(type, small, limit: bytes.count)
+            let decompressor = try Decompressor(type, bytes: small, limit: bytes.count)
             let block = Memory(capacity: capacity)
             let whole = Memory(capacity: bytes.count)
             var count = 0
@@ -50,7 +50,7 @@ import Testing
     }
 
     @Test(arguments: CompressionType.allCases.dropFirst())
-    func `refuses a bomb at the limit, without taking memory for it`(type: CompressionType) throws {
+    func `rejects a decompression bomb without allocating beyond the limit`(type: CompressionType) throws {
         let zeros = ByteSlice([UInt8](repeating: 0, count: 20_000_000))
         let bomb = try type.compress(zeros)
         #expect(throws: CompressionError.tooLarge(limit: 1_000_000)) { try type.decompress(bomb, limit: 1_000_000) }
@@ -59,26 +59,27 @@ import Testing
 
     @Test func `refuses a snappy block that claims more than it can hold`() {
         let liar = ByteSlice([0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1])
-        #expect(throws: CompressionError.malformed(.snappy, "a block claims more decompressed bytes than it can have")) {
+        #expect(throws: CompressionError.malformed(.snappy, "a block claims more decompressed bytes than it can have"))
+        {
             try CompressionType.snappy.decompress(liar, limit: .max - 1)
         }
     }
 
     @Test(arguments: CompressionType.allCases.dropFirst())
-    func `a stream that is cut short never passes for a whole one`(type: CompressionType) throws {
+    func `a truncated stream is never mistaken for a complete one`(type: CompressionType) throws {
         let bytes = compressible(70_000, seed: 3)
         let small = try type.compress(bytes)
         for count in Array(0..<40) + stride(from: 40, to: small.count, by: 997) + [small.count - 1] {
             let cut = try? type.decompress(small.prefix(count), limit: 1 << 20)
-            // Framed snappy says nothing of the end: cut between blocks it is a shorter stream, which the count of
-            // records in the batch then contradicts.
+            // Framed Snappy has no end marker. Truncation between blocks yields a shorter stream, which the batch's
+            // record count exposes.
             #expect(cut == nil || (cut?.count ?? 0) < bytes.count)
             if type != .snappy, count > 0 { #expect(cut == nil, "\(count) of \(small.count) bytes") }
         }
     }
 
     @Test(arguments: CompressionType.allCases.dropFirst())
-    func `changed streams end in an error or in other bytes, never in a crash`(type: CompressionType) throws {
+    func `corrupt streams never crash the decompressor`(type: CompressionType) throws {
         var random = SeededRandom(seed: 77)
         let bytes = compressible(5000, seed: 9)
         let small = try type.compress(bytes)
@@ -96,7 +97,7 @@ import Testing
             let start = Bool.random(using: &random) ? small.prefix(Int.random(in: 0...20, using: &random)).array : []
             _ = try? type.decompress(ByteSlice(start + noise), limit: 1 << 20)
         }
-        // The contexts that errors left behind are as good as new.
+        // Contexts remain usable after errors.
         #expect(try type.decompress(small, limit: 5000) == bytes)
     }
 }

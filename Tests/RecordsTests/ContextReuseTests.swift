@@ -3,13 +3,13 @@ import Records
 import Testing
 
 @Suite struct ContextReuseTests {
-    /// An lz4 frame whose head promises 256 bytes of content, cut off behind the head.
+    /// An LZ4 frame that declares 256 bytes of content and is truncated after its header.
     private static let promising: [UInt8] = [
         0x04, 0x22, 0x4d, 0x18, 0x68, 0x40, 0, 1, 0, 0, 0, 0, 0, 0, 0xba, 0x04, 0, 0, 0x80,
     ]
 
     @Test(arguments: CompressionType.allCases)
-    func `a stream that broke off leaves nothing behind for the next`(_ type: CompressionType) throws {
+    func `a truncated stream does not affect the next stream`(_ type: CompressionType) throws {
         guard type != .none else { return }
         let content = ByteSlice((0..<5000).map { UInt8(truncatingIfNeeded: $0 / 7) })
         let whole = try type.compress(content)
@@ -26,7 +26,7 @@ import Testing
         }
     }
 
-    @Test func `a promise of content that was not kept is not held against the next`() throws {
+    @Test func `a stale declared content size does not affect the next stream`() throws {
         let whole = try CompressionType.lz4.compress(ByteSlice([1, 2, 3]))
         for length in 7...Self.promising.count {
             for check in UInt8.min...UInt8.max {

@@ -2,7 +2,7 @@ import Basics
 import Bytes
 import Records
 
-/// The bytes that lines of base64 spell.
+/// Decodes lines of Base64.
 func decodeBase64(_ lines: [String]) -> ByteSlice {
     let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
     var bytes: [UInt8] = []
@@ -22,7 +22,7 @@ func decodeBase64(_ lines: [String]) -> ByteSlice {
 
 func text(_ string: String) -> ByteSlice { ByteSlice(Array(string.utf8)) }
 
-/// Bytes of which about every second can be guessed from those before.
+/// Compressible data in which about half of the bytes are predictable.
 func compressible(_ count: Int, seed: UInt64) -> ByteSlice {
     var random = SeededRandom(seed: seed)
     var bytes: [UInt8] = []

@@ -186,7 +186,8 @@ struct ForeignStream: Sendable {
     let compression: CompressionType
     let base64: [String]
 
-    /// What all of them hold: 120 pieces, `<number>:` and the word `martlet` (number mod 5) times and `;`.
+    /// The content of every stream: 120 items, each made of `<number>:`, the word "martlet" (number mod 5) times, and
+    /// `;`.
     static let content = (0..<120).map { "\($0):" + String(repeating: "martlet", count: $0 % 5) + ";" }.joined()
 
     static let all: [ForeignStream] = [

@@ -17,7 +17,7 @@ private func batch(
     return try #require(RecordBatch(try builder.finish(compression)))
 }
 
-/// The batch with `value` at `position`, and its CRC made right again.
+/// The batch with `value` at `position` and a recomputed CRC.
 private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
     _ batch: RecordBatch, _ value: Value, at position: Int
 ) throws -> RecordBatch {
@@ -69,9 +69,11 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         #expect(refused > 100)
     }
 
-    /// Three records, of which two are longer than a block of 64 KiB, and have their parts in different ones. `change` gets the bytes of
-    /// the uncompressed batch.
-    private func longRecords(_ compression: CompressionType, _ change: (inout [UInt8]) -> Void = { _ in }) throws -> RecordBatch {
+    /// Three records, of which two are longer than a block of 64 KiB, and have their parts in different ones. `change`
+    /// gets the bytes of the uncompressed batch.
+    private func longRecords(_ compression: CompressionType, _ change: (inout [UInt8]) -> Void = { _ in }) throws
+        -> RecordBatch
+    {
         var builder = RecordBatchBuilder()
         for size in [70_000, 3, 80_000] {
             let bytes = ByteSlice([UInt8](repeating: 7, count: size))
@@ -101,10 +103,13 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
     }
 
     @Test func `validation and reading agree about damage in long records`() throws {
-        // The first record has its length, attributes, times, offset and key length; then come the lengths of its value and of its headers.
+        // The first record has its length, attributes, times, offset and key length; then come the lengths of its value
+        // and of its headers.
         let key = BatchHeader.size + 9
         let value = key + 70_000
-        for position in [Int](BatchHeader.size..<key) + [value, value + 1, value + 70_003, value + 70_004, value + 70_005] {
+        for position in [Int](BatchHeader.size..<key) + [
+            value, value + 1, value + 70_003, value + 70_004, value + 70_005,
+        ] {
             for byte in [0, 0xff] as [UInt8] {
                 let damaged = try longRecords(.lz4) { $0[position] = byte }
                 let isReadable = (try? readAll(damaged)) != nil
@@ -157,7 +162,9 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
 
     @Test func `keeps gaps, the last offset and the delete horizon of a compacted batch`() throws {
         var builder = RecordBatchBuilder(baseOffset: Offset(10))
-        for index in 0..<12 { builder.append(timestamp: Timestamp(milliseconds: 53 - Int64(index)), key: text("a"), value: nil) }
+        for index in 0..<12 {
+            builder.append(timestamp: Timestamp(milliseconds: 53 - Int64(index)), key: text("a"), value: nil)
+        }
         let whole = try #require(RecordBatch(try builder.finish(.zstd)))
         let selection = try whole.select { offset, _, _ in [Offset(13), Offset(18)].contains(offset) }
         let compacted = try whole.encoded(
@@ -196,7 +203,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `changed batches are refused, and never crash the reader`(type: CompressionType) throws {
+    func `corrupt batches are rejected and never crash the reader`(type: CompressionType) throws {
         let made = try batch(type)
         var random = SeededRandom(seed: 21)
         for _ in 0..<1000 {
@@ -212,14 +219,14 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
 }
 
 @Suite struct BatchValidatorTests {
-    @Test func `refuses headers that contradict themselves or take what producers may not`() throws {
+    @Test func `rejects batch headers that are inconsistent or not allowed from producers`() throws {
         let made = try batch()
         #expect(throws: BatchError.wrongChecksum) {
             let copy = ByteSlice(made.bytes.array)
             copy.patch(copy[copy.count - 1] ^ 1, at: copy.count - 1)
             _ = try RecordBatch(copy)?.validate(BatchRules())
         }
-        func refusal(_ batch: RecordBatch) -> String? {
+        func rejectionReason(_ batch: RecordBatch) -> String? {
             do throws(BatchError) {
                 _ = try batch.validate(BatchRules())
                 return nil
@@ -228,17 +235,20 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
                 return "\(error)"
             }
         }
-        #expect(refusal(made) == nil)
-        #expect(refusal(try patched(made, Int8(1), at: 16)) == "unsupportedMagic(1)")
-        #expect(refusal(try patched(made, Int32(-1), at: 23)) == "Batch has an invalid offset range")
-        #expect(refusal(try patched(made, Int32.max, at: 23)) == "Inconsistent batch offset range and count of records")
-        #expect(refusal(try patched(made, Int32(0), at: 57)) == "Invalid reported count for record batch")
-        #expect(refusal(try patched(made, Int16(32), at: 21)) == "Clients are not allowed to write control records")
-        #expect(refusal(try patched(made, Int64(5), at: 43)) == "Invalid sequence number -1 in record batch")
+        #expect(rejectionReason(made) == nil)
+        #expect(rejectionReason(try patched(made, Int8(1), at: 16)) == "unsupportedMagic(1)")
+        #expect(rejectionReason(try patched(made, Int32(-1), at: 23)) == "Batch has an invalid offset range")
+        #expect(
+            rejectionReason(try patched(made, Int32.max, at: 23))
+                == "Inconsistent batch offset range and count of records")
+        #expect(rejectionReason(try patched(made, Int32(0), at: 57)) == "Invalid reported count for record batch")
+        #expect(
+            rejectionReason(try patched(made, Int16(32), at: 21)) == "Clients are not allowed to write control records")
+        #expect(rejectionReason(try patched(made, Int64(5), at: 43)) == "Invalid sequence number -1 in record batch")
     }
 
     @Test(arguments: CompressionType.allCases)
-    func `tells which records were refused, and finds the latest time`(type: CompressionType) throws {
+    func `reports rejected records and finds the maximum timestamp`(type: CompressionType) throws {
         let made = try batch(type)
         let found = try made.validate(BatchRules())
         #expect(found.maxTimestamp == Timestamp(milliseconds: 1_000_010) && found.maxTimestampOffsetDelta == 3)
@@ -264,7 +274,7 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
         }
     }
 
-    @Test func `refuses offsets out of order, and takes a record without a time`() throws {
+    @Test func `rejects out-of-order offsets and accepts a record without a timestamp`() throws {
         var builder = RecordBatchBuilder()
         for _ in 0..<2 { builder.append(timestamp: .none, key: nil, value: nil) }
         // Each record has 7 bytes. The fourth is the offset delta, in zigzag form.

@@ -4,7 +4,7 @@ import Records
 import Testing
 
 @Suite struct RecordTraitsTests {
-    /// Of a record with the timestamp 1000.
+    /// Returns the traits of a record with timestamp 1000.
     private func traits(key: String? = nil, _ headers: KeyValuePairs<String, String> = [:]) throws -> RecordTraits {
         var builder = RecordBatchBuilder()
         builder.append(
@@ -16,7 +16,7 @@ import Testing
         return RecordTraits(try #require(record))
     }
 
-    @Test func `a plain record says nothing`() throws { #expect(try traits() == RecordTraits(offset: 0)) }
+    @Test func `a plain record has no traits`() throws { #expect(try traits() == RecordTraits(offset: 0)) }
 
     @Test func `equal keys have equal digests, and the empty key is a key`() throws {
         #expect(try traits(key: "a").key == traits(key: "a").key && traits(key: "a").key != traits(key: "b").key)
@@ -24,13 +24,14 @@ import Testing
     }
 
     @Test(arguments: [("9", 9), ("200", 31), ("high", 4), ("-1", 4)])
-    func `the last priority counts`(text: String, priority: UInt8) throws {
+    func `the last priority header wins`(text: String, priority: UInt8) throws {
         #expect(try traits(["priority": "1", "priority": text]).priority == priority)
     }
 
     @Test(
-        arguments: [("30s", 31_000), ("250", 1250), ("soon", nil), ("-5", nil), ("\(Int64.max)", Int64.max)] as [(String, Int64?)])
-    func `times to live count from the timestamp`(text: String, end: Int64?) throws {
+        arguments: [("30s", 31_000), ("250", 1250), ("soon", nil), ("-5", nil), ("\(Int64.max)", Int64.max)]
+            as [(String, Int64?)])
+    func `a TTL is relative to the timestamp`(text: String, end: Int64?) throws {
         #expect(try traits(["martlet-ttl": text]).expiry?.milliseconds == end)
     }
 }

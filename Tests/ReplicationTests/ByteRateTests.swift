@@ -5,7 +5,9 @@ import Replication
 import Testing
 
 @Suite struct ByteRateTests {
-    private static func at(_ milliseconds: Int64) -> Instant { Instant(nanoseconds: 1_000_000_000 + milliseconds * 1_000_000) }
+    private static func at(_ milliseconds: Int64) -> Instant {
+        Instant(nanoseconds: 1_000_000_000 + milliseconds * 1_000_000)
+    }
 
     @Test func `nothing passed is no rate, and a first burst counts over one sample`() {
         var rate = ByteRate(count: 11, length: .seconds(1))

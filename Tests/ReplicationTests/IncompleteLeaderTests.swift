@@ -3,7 +3,9 @@ import Replication
 import Testing
 
 @Suite struct IncompleteLeaderTests {
-    private func reach(_ end: Int64, _ epoch: Int32 = 4) -> LogReach { LogReach(epoch: LeaderEpoch(epoch), end: Offset(end)) }
+    private func reach(_ end: Int64, _ epoch: Int32 = 4) -> LogReach {
+        LogReach(epoch: LeaderEpoch(epoch), end: Offset(end))
+    }
 
     private func decide(
         _ end: Int64, missing: Range<Int64>, _ others: [LogReach?], isLate: Bool = false

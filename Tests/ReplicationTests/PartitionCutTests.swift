@@ -55,7 +55,8 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: root) }
         let log = try Self.log(in: root)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
@@ -63,7 +64,8 @@ import Testing
             real.stop()
             real.join()
         }
-        let (loop, pool) = (real.environment.loops[0], real.environment.pool)
+        let loop = real.environment.loops[0]
+        let pool = real.environment.pool
         let inbox = Inbox<FollowerResult>()
         loop.post {
             partition.follow(NodeId(2), epoch: LeaderEpoch(7), on: loop)
@@ -76,12 +78,14 @@ import Testing
                     startingAt: Offset(target), in: epoch, pool: pool, on: loop, checkpoint: {}, completion: completion)
             } else {
                 partition.truncate(
-                    to: { _ in Offset(target) }, in: epoch, pool: pool, on: loop, checkpoint: {}, completion: completion)
+                    to: { _ in Offset(target) }, in: epoch, pool: pool, on: loop, checkpoint: {}, completion: completion
+                )
             }
         }
         guard case .done = inbox.first() else { return nil }
         return CutLog(
-            start: log.startOffset, end: log.endOffset, epochs: log.epochs.latest, highWatermark: partition.highWatermark)
+            start: log.startOffset, end: log.endOffset, epochs: log.epochs.latest,
+            highWatermark: partition.highWatermark)
     }
 
     @Test func `the high watermark lies between log start and log end, whatever the checkpoint says`() throws {
@@ -101,9 +105,10 @@ import Testing
         let log = try Self.log(in: root)
         let due = Mutex(0)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in due.withLock { $0 += 1 } })
-        partition.setSyncPolicy(SyncPolicy(recordsMax: 1))
+        partition.setSyncPolicy(SyncPolicy(maxRecords: 1))
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         // What a former leader gave, or a former life: nobody has synced it yet.
         partition.follow(NodeId(2), epoch: LeaderEpoch(7), on: real.environment.loops[0])
@@ -119,9 +124,10 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: root) }
         let log = try Self.log(in: root)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
-        partition.setSyncPolicy(SyncPolicy(recordsMax: 1))
+        partition.setSyncPolicy(SyncPolicy(maxRecords: 1))
         try log.sync()
         let former = log.recoveryPoint
         _ = try log.truncate(to: Offset(6))
@@ -136,7 +142,7 @@ import Testing
         let inbox = Inbox<Bool>()
         loop.post {
             let state = LeaderState(partitionEpoch: 0, replicas: [NodeId(1)], inSync: [NodeId(1)], isRecovering: false)
-            partition.lead(as: NodeId(1), epoch: LeaderEpoch(8), state, minimumInSync: 1, at: loop.now, on: loop)
+            partition.lead(as: NodeId(1), epoch: LeaderEpoch(8), image: state, minimumInSync: 1, at: loop.now, on: loop)
             partition.append(
                 AppendRequest(batch, acks: -1) { progress in
                     if case .parked = progress { inbox.put(false) } else { inbox.put(true) }
@@ -156,7 +162,8 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: root) }
         let log = try Self.log(in: root)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: Offset(7),
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: Offset(7),
             onRoll: { _ in }, onSyncDue: { _ in })
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
@@ -174,12 +181,12 @@ import Testing
             partition.follow(NodeId(2), epoch: LeaderEpoch(7), on: loop)
             partition.replicate(given, on: loop) { _ in inbox.put(nil) }
             // The batch is written, and not published yet.
-            inbox.put(try? partition.changeIfIdle(appendingOn: loop, truncate))
+            inbox.put(try? partition.changeIfIdle(appendingOn: loop, body: truncate))
         }
         inbox.wait { $0.count == 2 }
         #expect(inbox.values == [false, nil] && log.endOffset == Offset(8))
         partition.resign()
-        #expect(try partition.changeIfIdle(appendingOn: loop, truncate))
+        #expect(try partition.changeIfIdle(appendingOn: loop, body: truncate))
         #expect(log.endOffset == Offset(6) && partition.highWatermark == Offset(6))
     }
 
@@ -188,9 +195,10 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: root) }
         let log = try Self.log(in: root)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
-        partition.setSyncPolicy(SyncPolicy(recordsMax: 1))
+        partition.setSyncPolicy(SyncPolicy(maxRecords: 1))
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
         defer {
@@ -216,9 +224,9 @@ import Testing
     @Test func `who waits for a log that stays cut in part is told that it failed`() throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
         let log = try Self.log(in: root)
-        let folder = FolderHealth(root)
+        let directory = DirectoryHealth(root)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: folder, highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: directory, highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
@@ -226,7 +234,8 @@ import Testing
             real.stop()
             real.join()
         }
-        let (loop, pool) = (real.environment.loops[0], real.environment.pool)
+        let loop = real.environment.loops[0]
+        let pool = real.environment.pool
         let given = try Self.next(of: log)
         let inbox = Inbox<FollowerResult>()
         let note: @Sendable (FollowerResult) -> Void = { inbox.put($0) }
@@ -235,7 +244,7 @@ import Testing
             // The disk goes away just before the cut.
             let target: @Sendable (PartitionLog) -> Offset = { _ in
                 try? FileManager.default.removeItem(atPath: root)
-                folder.fail(.closed)
+                directory.fail(.closed)
                 return Offset(6)
             }
             partition.truncate(to: target, in: LeaderEpoch(7), pool: pool, on: loop, checkpoint: {}, completion: note)

@@ -10,7 +10,7 @@ private struct LeaderWorld {
     var now = Instant(nanoseconds: 1_000_000_000)
     var end: Offset
     var brokers: [NodeId: Int64] = [NodeId(1): 11, NodeId(2): 12, NodeId(3): 13]
-    static let lagMax = Duration.seconds(10)
+    static let maxLag = Duration.seconds(10)
 
     init(
         inSync: [Int32] = [1, 2, 3], replicas: [Int32] = [1, 2, 3], minimum: Int = 1, end: Int64 = 10,
@@ -22,7 +22,8 @@ private struct LeaderWorld {
             state: LeaderState(
                 partitionEpoch: 3, replicas: replicas.map { NodeId($0) }, inSync: inSync.map { NodeId($0) },
                 isRecovering: isRecovering),
-            minimumInSync: minimum, epochStart: Offset(end), countedEnd: Offset(end), highWatermark: Offset(committed), at: now)
+            minimumInSync: minimum, epochStart: Offset(end), countedEnd: Offset(end), highWatermark: Offset(committed),
+            at: now)
     }
 
     mutating func append(to end: Int64) {
@@ -38,11 +39,11 @@ private struct LeaderWorld {
         return leader.recordFetch(
             ReplicaFetch(
                 replica: broker, brokerEpoch: under, offset: Offset(offset), startOffset: Offset(start),
-                isEligible: brokers[broker] == under), logEnd: end, at: now, lagMax: LeaderWorld.lagMax)
+                isEligible: brokers[broker] == under), logEnd: end, at: now, maxLag: LeaderWorld.maxLag)
     }
 
     mutating func proposal() -> InSyncProposal? {
-        leader.proposal(logEnd: end, at: now, lagMax: LeaderWorld.lagMax, eligible: brokers)
+        leader.proposal(logEnd: end, at: now, maxLag: LeaderWorld.maxLag, eligible: brokers)
     }
 
     /// The proposal that must be due.
@@ -144,7 +145,9 @@ private func ids(_ raw: Int32...) -> [NodeId] { raw.map { NodeId($0) } }
         #expect(world.leader.inSync == ids(1, 2, 3))
     }
 
-    @Test func `a follower that has the high watermark and cannot read on does not join and leave with every fetch`() throws {
+    @Test func `a follower that has the high watermark and cannot read on does not join and leave with every fetch`()
+        throws
+    {
         var world = LeaderWorld(inSync: [1], replicas: [1, 2], minimum: 2, committed: 10)
         world.append(to: 20)
         world.wait(60)

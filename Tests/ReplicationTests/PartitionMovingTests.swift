@@ -41,7 +41,8 @@ import Testing
         try append(epochs, to: log)
         try append(copied, to: copy)
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: log, folder: FolderHealth(root), highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
         try body(partition, copy)
     }

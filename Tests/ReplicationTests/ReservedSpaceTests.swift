@@ -17,7 +17,9 @@ import Testing
 
     private static func batch(sequence: Int32) throws -> RecordBatch {
         var builder = RecordBatchBuilder()
-        (builder.producerId, builder.producerEpoch, builder.baseSequence) = (7, 0, sequence)
+        builder.producerId = 7
+        builder.producerEpoch = 0
+        builder.baseSequence = sequence
         builder.append(timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice([1]))
         return try #require(RecordBatch(try builder.finish()))
     }
@@ -29,10 +31,11 @@ import Testing
         var loader = LogLoader(
             partition: TopicPartition("t", 0), directory: root, fileSystem: RealFileSystem(),
             configuration: LogConfiguration(), isClean: true, recoveryPoint: .zero)
-        let folder = FolderHealth(root)
-        folder.measured(free: Self.free, SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
+        let directory = DirectoryHealth(root)
+        directory.measured(free: Self.free, limits: SpaceLimits(total: 1 << 40, reserve: 1000, throttle: 1000))
         let partition = Partition(
-            id: TopicPartition("t", 0), topicId: .zero, log: try loader.load(), folder: folder, highWatermark: .zero,
+            id: TopicPartition("t", 0), topicId: .zero, log: try loader.load(), directory: directory,
+            highWatermark: .zero,
             onRoll: { _ in }, onSyncDue: { _ in })
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
@@ -43,7 +46,8 @@ import Testing
         let loop = real.environment.loops[0]
 
         func append(sequence: Int32, acks: Int16 = 1) throws -> AppendResult? {
-            let (inbox, batch) = (Inbox<AppendResult>(), try Self.batch(sequence: sequence))
+            let inbox = Inbox<AppendResult>()
+            let batch = try Self.batch(sequence: sequence)
             loop.post {
                 partition.append(
                     AppendRequest(batch, acks: acks) { progress in
@@ -52,14 +56,15 @@ import Testing
             }
             return inbox.first()
         }
-        var used: Int { Self.free - folder.freeBytes.load(ordering: .relaxed) }
+        var used: Int { Self.free - directory.freeBytes.load(ordering: .relaxed) }
 
         guard case .rejected(.notLeader) = try append(sequence: 0) else { throw Unexpected() }
         #expect(used == 0)
         loop.post {
             partition.lead(
                 as: NodeId(1), epoch: LeaderEpoch(1),
-                LeaderState(partitionEpoch: 0, replicas: [NodeId(1), NodeId(2)], inSync: [NodeId(1)], isRecovering: false),
+                image: LeaderState(
+                    partitionEpoch: 0, replicas: [NodeId(1), NodeId(2)], inSync: [NodeId(1)], isRecovering: false),
                 minimumInSync: 2, at: loop.now, on: loop)
         }
         guard case .rejected(.notEnoughReplicas) = try append(sequence: 0, acks: -1) else { throw Unexpected() }

@@ -2,7 +2,8 @@ import Basics
 import Bytes
 import Environment
 
-/// An event loop that runs the steps of an operation one by one, as the simulator does, so that a test can act between them.
+/// An event loop that runs the steps of an operation one by one, as the simulator does, so that a test can act between
+/// them.
 final class SteppingLoop: EventLoop {
     private let loop: any EventLoop
 
@@ -16,7 +17,9 @@ final class SteppingLoop: EventLoop {
 
     func assertInside() { loop.assertInside() }
     func post(_ message: @escaping @Sendable () -> Void) { loop.post(message) }
-    func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken { loop.schedule(at: instant, action) }
+    func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
+        loop.schedule(at: instant, action: action)
+    }
     func cancel(_ token: TimerToken) { loop.cancel(token) }
     func runNext(_ action: @escaping () -> Void) { loop.runNext(action) }
 }

@@ -21,10 +21,10 @@ package enum Program {
     package static func run(_ arguments: [String], input: Data = Data(), variables: [String: String] = [:]) throws
         -> Run
     {
-        let folder = try TemporaryFolder()
-        let inputFile = folder.url.appendingPathComponent("input")
-        let outputFile = folder.url.appendingPathComponent("output")
-        let errorFile = folder.url.appendingPathComponent("errors")
+        let directory = try TemporaryDirectory()
+        let inputFile = directory.url.appendingPathComponent("input")
+        let outputFile = directory.url.appendingPathComponent("output")
+        let errorFile = directory.url.appendingPathComponent("errors")
         try input.write(to: inputFile)
         for file in [outputFile, errorFile] { try Data().write(to: file) }
         let child = try Spawned(
@@ -37,7 +37,7 @@ package enum Program {
 }
 
 /// A folder that goes with its last reference.
-package final class TemporaryFolder {
+package final class TemporaryDirectory {
     package let url: URL
 
     package init() throws {
@@ -50,14 +50,14 @@ package final class TemporaryFolder {
 
 /// A broker that runs until the value goes.
 package final class RunningBroker {
-    package let folder: TemporaryFolder
+    package let directory: TemporaryDirectory
     package let port: Int
     private let child: Spawned
 
     /// Takes settings as `key=value`.
     package init(_ settings: [String] = []) throws {
-        folder = try TemporaryFolder()
-        let log = folder.url.appendingPathComponent("log")
+        directory = try TemporaryDirectory()
+        let log = directory.url.appendingPathComponent("log")
         guard unsafe mkfifo(log.path, 0o600) == 0 else { throw NoBroker(log: "no pipe: error \(errno)") }
         // Open for both, so that neither side waits for the other to open it.
         let reading = unsafe open(log.path, O_RDWR | O_CLOEXEC)
@@ -65,7 +65,7 @@ package final class RunningBroker {
         child = try Spawned(
             Program.url,
             ["broker"]
-                + (["listeners=PLAINTEXT://127.0.0.1:0", "log.dirs=\(folder.url.path)/data"] + settings).flatMap {
+                + (["listeners=PLAINTEXT://127.0.0.1:0", "log.dirs=\(directory.url.path)/data"] + settings).flatMap {
                     ["--set", $0]
                 },
             variables: [:], input: nil, output: nil, errors: log)

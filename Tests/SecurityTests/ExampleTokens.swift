@@ -1,7 +1,8 @@
 import Bytes
 import Security
 
-/// Tokens and keys that OpenSSL made. All begin at `start` and end an hour later, but where the name says something else.
+/// Tokens and keys that OpenSSL made. All begin at `start` and end an hour later, but where the name says something
+/// else.
 enum ExampleTokens {
     static let start: Int64 = 1_700_000_000_000
     static let keys = #"""

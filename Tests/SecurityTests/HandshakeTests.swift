@@ -25,7 +25,8 @@ private final class Wires: Network {
     }
 
     func connect(
-        _ address: SocketAddress, on loop: any EventLoop, completion: @escaping (Result<any Transport, NetworkError>) -> Void
+        _ address: SocketAddress, on loop: any EventLoop,
+        completion: @escaping (Result<any Transport, NetworkError>) -> Void
     ) {
         let (server, client) = Wire.pair(serverLoop, loop)
         accepted.withLock(\.self)?(server)
@@ -49,7 +50,8 @@ private final class Meeting {
 
     init(server: TlsSettings, client: TlsSettings) throws {
         network = SecureNetwork(
-            Wires(loop), server: try TlsContext(server, isServer: true), client: try TlsContext(client, isServer: false))
+            Wires(loop), server: try TlsContext(server, isServer: true), client: try TlsContext(client, isServer: false)
+        )
         served = Confined(Served(), to: loop)
         let served = served
         _ = try network.listen(address) { transport in
@@ -82,7 +84,8 @@ private final class Meeting {
 
 @Suite struct HandshakeTests {
     @Test func `of clients that come together, each turn of the loop serves one, in their order`() throws {
-        let meeting = try Meeting(server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
+        let meeting = try Meeting(
+            server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
         var clients = (0..<5).map { meeting.connect("\($0)") }
         #expect(meeting.heard == ["0", "", "", "", ""])
         meeting.loop.turn()
@@ -98,7 +101,8 @@ private final class Meeting {
     }
 
     @Test func `the time that a client waits for its turn is not its own`() throws {
-        let meeting = try Meeting(server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
+        let meeting = try Meeting(
+            server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
         let clients = (0..<3).map { meeting.connect("\($0)") }
         meeting.loop.turn(after: .seconds(9))
         meeting.loop.turn(after: .seconds(9))
@@ -121,7 +125,8 @@ private final class Meeting {
 
     @Test(arguments: [1, 16_383, 16_384, 65_024, 300_000, 3_000_000])
     func `any number of bytes passes unchanged in both directions`(count: Int) throws {
-        let meeting = try Meeting(server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
+        let meeting = try Meeting(
+            server: Certificates.settings(Certificates.broker), client: Certificates.settings(nil))
         let text = String(decoding: (0..<count).map { UInt8(32 + $0 * $0 % 91) }, as: UTF8.self)
         let client = meeting.connect(text)
         meeting.loop.run()

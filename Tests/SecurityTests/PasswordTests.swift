@@ -7,20 +7,23 @@ import Testing
 
 @Suite struct PasswordTests {
     /// An accent as a part of its letter, and as a character of its own. Swift takes the texts for equal.
-    private static let (joined, parted) = ("zo\u{eb}", "zoe\u{308}")
+    private static let joined = "zo\u{eb}"
+    private static let parted = "zoe\u{308}"
     private static let mechanisms: [SaslMechanism] = [.plain, .scram(.sha256), .scram(.sha512)]
 
     private static func credential(_ mechanism: ScramMechanism, _ password: String) throws -> ScramCredential {
-        let salt = secretBytes(ScramCredential.saltSize)
-        let salted = try mechanism.salted(password, salt, iterations: ScramCredential.usualIterations)
-        return try ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: ScramCredential.usualIterations)
+        let salt = secureRandomBytes(ScramCredential.saltSize)
+        let salted = try mechanism.salted(password, salt: salt, iterations: ScramCredential.defaultIterations)
+        return try ScramCredential(
+            mechanism, saltedPassword: salted, salt: salt, iterations: ScramCredential.defaultIterations)
     }
 
     /// Users with these passwords, and a delegation token of the first one.
     private static func users(_ passwords: KeyValuePairs<String, String>) -> SaslUsers {
         let known = passwords.map { (name: Array($0.key.utf8), password: $0.value) }
         var users = SaslUsers(
-            passwords: Dictionary(passwords.map { ($0.key, $0.value) }) { first, _ in first }, now: { Timestamp(milliseconds: 0) }
+            passwords: Dictionary(passwords.map { ($0.key, $0.value) }) { first, _ in first },
+            now: { Timestamp(milliseconds: 0) }
         ) { mechanism, name in
             known.first { $0.name == Array(name.utf8) }.flatMap { try? credential(mechanism, $0.password) }
         }
@@ -34,7 +37,7 @@ import Testing
     /// Returns whom the server accepts.
     private static func login(_ account: SaslAccount, _ users: SaslUsers) throws -> SaslUser {
         var client = SaslClient(account, token: nil)
-        var server = SaslServer(account.mechanism, users)
+        var server = SaslServer(account.mechanism, users: users)
         var message = client.begin()
         while true {
             switch try server.respond(to: message) {
@@ -66,13 +69,14 @@ import Testing
                 try Self.login(SaslAccount(mechanism, user: name, password: password), users)
             }
         }
-        let long = String(repeating: "x", count: Principal.nameMax + 1)
+        let long = String(repeating: "x", count: Principal.maxName + 1)
         #expect(throws: SecurityError("the name of the user has 4097 bytes; at most 4096 are allowed")) {
             try Self.login(SaslAccount(mechanism, user: long, password: "secret"), Self.users([long: "secret"]))
         }
         #expect(throws: Never.self) {
             try Self.login(
-                SaslAccount(mechanism, user: String(long.dropLast()), password: "x"), Self.users([String(long.dropLast()): "x"]))
+                SaslAccount(mechanism, user: String(long.dropLast()), password: "x"),
+                Self.users([String(long.dropLast()): "x"]))
         }
     }
 
@@ -94,12 +98,17 @@ import Testing
     func `the server does not say who exists`(mechanism: ScramMechanism) throws {
         let users = Self.users(["alice": "secret"])
         func salt(_ name: String) throws -> (salt: String, iterations: String) {
-            var server = SaslServer(.scram(mechanism), users)
-            guard case .more(let bytes) = try server.respond(to: Array("n,,n=\(name),r=abc".utf8)) else { return ("", "") }
+            var server = SaslServer(.scram(mechanism), users: users)
+            guard case .more(let bytes) = try server.respond(to: Array("n,,n=\(name),r=abc".utf8)) else {
+                return ("", "")
+            }
             let parts = String(decoding: bytes, as: UTF8.self).split(separator: ",")
             return (String(parts[1]), String(parts[2]))
         }
-        let (known, unknown, again, other) = (try salt("alice"), try salt("bob"), try salt("bob"), try salt("carol"))
+        let known = try salt("alice")
+        let unknown = try salt("bob")
+        let again = try salt("bob")
+        let other = try salt("carol")
         #expect(known.salt.count == unknown.salt.count && unknown == again && unknown.salt != other.salt)
         #expect(["i=4096", "i=8192"].contains(unknown.iterations))
     }
@@ -118,11 +127,12 @@ import Testing
     }
 
     @Test(arguments: [
-        "", "n", "n,,", "n,,n=a", "n,,n=a,r=", "y,,n=a,r=b", "p=tls-unique,,n=a,r=b", "n,,n,r=b", "n,a=b,n=a,r=b", "n,,n=a,,r=b",
+        "", "n", "n,,", "n,,n=a", "n,,n=a,r=", "y,,n=a,r=b", "p=tls-unique,,n=a,r=b", "n,,n,r=b", "n,a=b,n=a,r=b",
+        "n,,n=a,,r=b",
         "n,,n=a,r=\u{fffd}\u{0}x,=",
     ])
     func `malformed first messages of SCRAM are refused`(text: String) {
-        var server = SaslServer(.scram(.sha256), Self.users(["a": "secret"]))
+        var server = SaslServer(.scram(.sha256), users: Self.users(["a": "secret"]))
         #expect(throws: SecurityError.self) { try server.respond(to: Array(text.utf8)) }
     }
 }

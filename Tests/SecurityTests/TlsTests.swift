@@ -29,7 +29,8 @@ import Testing
         }
 
         func connect(
-            _ address: SocketAddress, on loop: any EventLoop, completion: @escaping (Result<any Transport, NetworkError>) -> Void
+            _ address: SocketAddress, on loop: any EventLoop,
+            completion: @escaping (Result<any Transport, NetworkError>) -> Void
         ) {
             accepted.withLock(\.self)?(server)
             completion(.success(client))
@@ -40,22 +41,26 @@ import Testing
     private final class Connection {
         let loop = StillLoop()
         let wire: OneWire
-        let (server, client) = (Listener(), Listener())
+        let server = Listener()
+        let client = Listener()
         private(set) var serverEnd: (any Transport)?
         private(set) var clientEnd: (any Transport)?
 
-        init(own: String?, identify: Identification? = nil) throws {
+        init(own: String?, identify: CertificatePrincipalMapper? = nil) throws {
             wire = OneWire(loop)
             var asking = Certificates.settings(Certificates.broker)
             asking.clientCertificate = .requested
-            let contexts = (try TlsContext(asking, isServer: true), try TlsContext(Certificates.settings(own), isServer: false))
+            let contexts = (
+                try TlsContext(asking, isServer: true), try TlsContext(Certificates.settings(own), isServer: false)
+            )
             let network =
                 identify.map { SecureNetwork(wire, server: contexts.0, client: contexts.1, identify: $0) }
                 ?? SecureNetwork(wire, server: contexts.0, client: contexts.1)
             let ends = Confined(Ends(), to: loop)
             _ = try network.listen(SocketAddress(host: "localhost", port: 1)) { ends.value.server = $0 }
             network.connect(SocketAddress(host: "localhost", port: 1), on: loop) { ends.value.client = try? $0.get() }
-            (serverEnd, clientEnd) = (ends.value.server, ends.value.client)
+            serverEnd = ends.value.server
+            clientEnd = ends.value.client
             serverEnd?.start(server)
             clientEnd?.start(client)
             loop.run()
@@ -75,12 +80,13 @@ import Testing
     }
 
     @Test func `who is not identified is closed before any byte is passed on`() throws {
-        let connection = try Connection(own: Certificates.alice) { _ throws(SecurityError) in throw SecurityError("nobody knows it")
+        let connection = try Connection(own: Certificates.alice) { _ throws(SecurityError) in
+            throw SecurityError("nobody knows it")
         }
         connection.clientEnd?.send([.bytes(ByteSlice(Array("hello".utf8)))])
         connection.loop.run()
         #expect(connection.server.received.isEmpty)
-        #expect(connection.server.reason == .failed(NetworkError(.insecure, "nobody knows it")))
+        #expect(connection.server.reason == .failed(NetworkError(.insecure, operation: "nobody knows it")))
     }
 
     @Test func `a connection that closes reads nothing more, however long its peer goes on`() throws {
@@ -92,7 +98,8 @@ import Testing
         connection.wire.server.isStuck = true
         connection.serverEnd?.send([.bytes(block), .bytes(block), .bytes(block), .bytes(block), .bytes(block)])
         connection.serverEnd?.closeAfterSending()
-        let (read, held) = (connection.wire.server.receivedCount, connection.serverEnd?.unsentCount)
+        let read = connection.wire.server.receivedCount
+        let held = connection.serverEnd?.unsentCount
         for _ in 0..<100 { connection.clientEnd?.send([.bytes(block)]) }
         connection.loop.run()
         #expect(connection.wire.server.receivedCount == read)
@@ -104,7 +111,8 @@ import Testing
     private func agree(
         _ changeServer: (inout TlsSettings) -> Void, _ changeClient: (inout TlsSettings) -> Void = { _ in }
     ) throws -> Bool {
-        var (server, client) = (Certificates.settings(Certificates.broker), Certificates.settings(Certificates.alice))
+        var server = Certificates.settings(Certificates.broker)
+        var client = Certificates.settings(Certificates.alice)
         changeServer(&server)
         changeClient(&client)
         let contexts = (try TlsContext(server, isServer: true), try TlsContext(client, isServer: false))
@@ -112,7 +120,8 @@ import Testing
     }
 
     @Test func `a list of ciphers in Java's names is all that is offered`() throws {
-        let (old, new) = ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "TLS_AES_256_GCM_SHA384")
+        let old = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
+        let new = "TLS_AES_256_GCM_SHA384"
         #expect(
             try agree {
                 $0.ciphers = [old]
@@ -184,7 +193,10 @@ import Testing
 
     @Test func `a client that cannot begin is told of, and not who only looks whether the port is open`() throws {
         #expect(try failures(after: []).isEmpty)
-        #expect(try failures(after: [0x16, 3, 1, 2, 0, 1]) == ["TLS failed: the peer closed the connection during the handshake"])
+        #expect(
+            try failures(after: [0x16, 3, 1, 2, 0, 1]) == [
+                "TLS failed: the peer closed the connection during the handshake"
+            ])
     }
 
     @Test func `old versions in a list are left out, and unknown ones refused`() throws {
@@ -197,10 +209,15 @@ import Testing
         func certificate(_ own: String) throws -> TlsCertificate {
             try #require(try TlsContext(Certificates.settings(own), isServer: true).certificate)
         }
-        let (broker, alice) = (try certificate(Certificates.broker), try certificate(Certificates.alice))
+        let broker = try certificate(Certificates.broker)
+        let alice = try certificate(Certificates.alice)
         #expect(broker.rejection(of: broker, allowsOtherName: false, allowsFewerHostNames: false) == nil)
-        #expect(broker.rejection(of: alice, allowsOtherName: false, allowsFewerHostNames: true)?.contains("CN=broker") ?? false)
-        #expect(broker.rejection(of: alice, allowsOtherName: true, allowsFewerHostNames: false)?.contains("host names") ?? false)
+        #expect(
+            broker.rejection(of: alice, allowsOtherName: false, allowsFewerHostNames: true)?.contains("CN=broker")
+                ?? false)
+        #expect(
+            broker.rejection(of: alice, allowsOtherName: true, allowsFewerHostNames: false)?.contains("host names")
+                ?? false)
         #expect(broker.rejection(of: alice, allowsOtherName: true, allowsFewerHostNames: true) == nil)
         // The host names of the other one are more.
         #expect(alice.rejection(of: broker, allowsOtherName: true, allowsFewerHostNames: false) == nil)

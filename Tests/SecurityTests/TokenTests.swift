@@ -6,18 +6,19 @@ import Testing
 @Suite struct TokenTests {
     private static let now = Timestamp(milliseconds: ExampleTokens.start + 60_000)
 
-    private static func rules() throws -> TokenRules {
+    private static func rules() throws -> TokenValidator {
         let keys = try JsonWebKey.set(ByteSlice(ExampleTokens.keys.utf8))
         #expect(keys.count == 4, "keys for encryption and of other kinds are left out")
-        return TokenRules(keys: TokenKeys(fixed: keys), audiences: ["martlet"], issuer: "https://issuer")
+        return TokenValidator(keys: JwksCache(fixed: keys), audiences: ["martlet"], issuer: "https://issuer")
     }
 
     private static func check(
-        _ token: String, after seconds: Int64 = 60, _ change: (inout TokenRules) -> Void = { _ in }
+        _ token: String, after seconds: Int64 = 60, _ change: (inout TokenValidator) -> Void = { _ in }
     ) throws -> SaslUser {
         var rules = try rules()
         change(&rules)
-        return try rules.check(try JsonWebToken(token), at: Timestamp(milliseconds: ExampleTokens.start + seconds * 1000))
+        return try rules.check(
+            try JsonWebToken(token), at: Timestamp(milliseconds: ExampleTokens.start + seconds * 1000))
     }
 
     @Test(arguments: [
@@ -31,7 +32,10 @@ import Testing
         let parts = token.split(separator: ".")
         let body = Base64.encode(Array(#"{"sub":"root","iat":1700000000,"exp":1700003600}"#.utf8)).prefix { $0 != "=" }
         #expect(throws: SecurityError("the signature of the token is wrong")) {
-            try Self.check("\(parts[0]).\(body).\(parts[2])") { ($0.audiences, $0.issuer) = ([], nil) }
+            try Self.check("\(parts[0]).\(body).\(parts[2])") {
+                $0.audiences = []
+                $0.issuer = nil
+            }
         }
     }
 
@@ -55,10 +59,12 @@ import Testing
     @Test func `a token that says a thing twice is refused, since another program may read the other one`() {
         func token(_ head: String, _ claims: String) -> String {
             [head, claims].map { text in
-                String(Base64.encode(Array(text.utf8)).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }.prefix { $0 != "=" })
+                String(
+                    Base64.encode(Array(text.utf8)).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }.prefix { $0 != "=" })
             }.joined(separator: ".") + "."
         }
-        let (head, claims) = (#"{"alg":"none"}"#, #"{"sub":"carol"}"#)
+        let head = #"{"alg":"none"}"#
+        let claims = #"{"sub":"carol"}"#
         #expect(throws: Never.self) { try JsonWebToken(token(head, claims)) }
         #expect(throws: SecurityError("the token has 'sub' twice")) {
             try JsonWebToken(token(head, #"{"sub":"carol","exp":1,"sub":"dave"}"#))
@@ -81,11 +87,16 @@ import Testing
         #expect(exact.expiresAt?.milliseconds == ExampleTokens.start + 3_600_000)
         #expect(throws: SecurityError("the token has expired")) { try Self.check(ExampleTokens.rs256, after: 3630) }
         #expect(try Self.check(ExampleTokens.notYet, after: 2970).name == "alice")
-        #expect(throws: SecurityError.self) { try Self.check(ExampleTokens.rs256, after: 3601) { $0.clockSkew = .zero } }
+        #expect(throws: SecurityError.self) {
+            try Self.check(ExampleTokens.rs256, after: 3601) { $0.clockSkew = .zero }
+        }
     }
 
     @Test func `claims may have other names, and checks may be left out`() throws {
-        let user = try Self.check(ExampleTokens.renamedUser) { ($0.userClaim, $0.scopeClaim) = ("client", "scp") }
+        let user = try Self.check(ExampleTokens.renamedUser) {
+            $0.userClaim = "client"
+            $0.scopeClaim = "scp"
+        }
         #expect(user.name == "carol")
         #expect(try Self.check(ExampleTokens.otherAudience) { $0.audiences = [] }.name == "alice")
         #expect(try Self.check(ExampleTokens.otherIssuer) { $0.issuer = nil }.name == "alice")
@@ -96,10 +107,10 @@ import Testing
 
     // MARK: Messages
 
-    private static func server(_ rules: TokenRules) -> SaslServer {
+    private static func server(_ rules: TokenValidator) -> SaslServer {
         var users = SaslUsers(passwords: [:], now: { now }) { _, _ in nil }
         users.tokens = rules
-        return SaslServer(.bearer, users)
+        return SaslServer(.bearer, users: users)
     }
 
     private static func message(_ token: String, identity: String = "") -> [UInt8] {
@@ -109,7 +120,9 @@ import Testing
     @Test func `a client shows its token`() throws {
         for identity in ["", "a=alice"] {
             var server = Self.server(try Self.rules())
-            guard case .done([], let user) = try server.respond(to: Self.message(ExampleTokens.rs256, identity: identity)) else {
+            guard
+                case .done([], let user) = try server.respond(to: Self.message(ExampleTokens.rs256, identity: identity))
+            else {
                 Issue.record("the token is refused")
                 return
             }
@@ -117,16 +130,21 @@ import Testing
         }
     }
 
-    @Test(arguments: [(ExampleTokens.otherAudience, ""), (ExampleTokens.unsigned, ""), ("x", ""), (ExampleTokens.rs256, "a=bob")])
+    @Test(arguments: [
+        (ExampleTokens.otherAudience, ""), (ExampleTokens.unsigned, ""), ("x", ""), (ExampleTokens.rs256, "a=bob"),
+    ])
     func `a refused client learns it in two steps`(token: String, identity: String) throws {
         var server = Self.server(try Self.rules())
-        guard case .rejected(let bytes, let reason) = try server.respond(to: Self.message(token, identity: identity)) else {
+        guard case .rejected(let bytes, let reason) = try server.respond(to: Self.message(token, identity: identity))
+        else {
             Issue.record("the token is accepted")
             return
         }
         #expect(String(decoding: bytes, as: UTF8.self) == #"{"status":"invalid_token"}"#)
         // Whatever follows, a good token too, ends the login.
-        for next in [[1], Self.message(ExampleTokens.rs256)] { #expect(throws: reason) { try server.respond(to: next) } }
+        for next in [[1], Self.message(ExampleTokens.rs256)] {
+            #expect(throws: reason) { try server.respond(to: next) }
+        }
     }
 
     @Test func `an unknown key is asked for once`() throws {
@@ -144,7 +162,8 @@ import Testing
     @Test(arguments: [
         "", "\u{1}\u{1}", "n,,", "n,,\u{1}\u{1}", "n,,\u{1}auth=Bearer x\u{1}", "y,,\u{1}auth=Bearer x\u{1}\u{1}",
         "n,,\u{1}auth=Basic x\u{1}\u{1}", "n,,\u{1}auth=Bearer\u{1}\u{1}", "n,,\u{1}auth=Bearer x y\u{1}\u{1}",
-        "n,b=x,\u{1}auth=Bearer x\u{1}\u{1}", "n,,\u{1}host=x\u{1}\u{1}", "n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}",
+        "n,b=x,\u{1}auth=Bearer x\u{1}\u{1}", "n,,\u{1}host=x\u{1}\u{1}",
+        "n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}",
     ])
     func `malformed messages are refused`(text: String) {
         #expect(throws: SecurityError("a malformed message of OAUTHBEARER")) { try BearerMessage(Array(text.utf8)) }

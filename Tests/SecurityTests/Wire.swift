@@ -10,7 +10,7 @@ import Environment
 final class StillLoop: EventLoop, @unchecked Sendable {
     let index = 0
     private(set) var now = Instant(nanoseconds: 0)
-    let buffers = BufferPool(idleBytesMax: 1 << 20)
+    let buffers = BufferPool(maxIdleBytes: 1 << 20)
     private var waiting: [() -> Void] = []
     private var timers: [(instant: Instant, action: () -> Void)] = []
 
@@ -18,7 +18,7 @@ final class StillLoop: EventLoop, @unchecked Sendable {
     func assertInside() {}
     func post(_ message: @escaping @Sendable () -> Void) { waiting.append(message) }
     func post(within delay: Duration, _ message: @escaping @Sendable () -> Void) { waiting.append(message) }
-    func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken {
+    func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
         timers.append((instant, action))
         return TimerToken(rawValue: 0)
     }
@@ -58,7 +58,8 @@ final class Wire: Transport {
 
     /// The second end runs in `other`, if that is given.
     static func pair(_ loop: any EventLoop, _ other: (any EventLoop)? = nil) -> (Wire, Wire) {
-        let (one, two) = (Wire(loop), Wire(other ?? loop))
+        let one = Wire(loop)
+        let two = Wire(other ?? loop)
         (one.other, two.other) = (two, one)
         return (one, two)
     }

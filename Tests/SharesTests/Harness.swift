@@ -5,7 +5,7 @@ import Records
 import Shares
 import WireProtocol
 
-/// A coordinator of share states with its log.
+/// A share coordinator and its log.
 struct Harness {
     static let topic = Uuid(high: 1, low: 2)
     static let key = SharePartitionKey(groupId: "workers", topicId: topic, partition: 0)
@@ -14,13 +14,13 @@ struct Harness {
     var now: Int64 = 1_000_000
     private var lastToken: UInt64 = 0
     private(set) var effects: [ShareStateEffect] = []
-    /// What the log has, from `start` on.
+    /// The log's records from `start` on.
     private(set) var log: [ShareStateRecord] = []
     private(set) var start = 0
     private(set) var replies: [RequestNumber: ShareStateReply] = [:]
 
-    init(_ settings: ShareStateSettings = ShareStateSettings(), batchBytesMax: Int = 1 << 20) {
-        runtime = PartitionCoordinator(ShareStateCoordinator(settings), batchBytesMax: batchBytesMax)
+    init(_ settings: ShareStateSettings = ShareStateSettings(), maxBatchBytes: Int = 1 << 20) {
+        runtime = PartitionCoordinator(ShareStateCoordinator(settings), maxBatchBytes: maxBatchBytes)
         _ = runtime.loaded(moment)
     }
 
@@ -33,8 +33,9 @@ struct Harness {
         _ body: (inout ShareStateCoordinator, ShareStateToken, Moment) -> ShareStateResult
     ) -> ShareStateReply? {
         lastToken += 1
-        let (token, moment) = (RequestNumber(lastToken), moment)
-        keep(runtime.request(token, moment) { body(&$0, ReplyToken(token), moment) })
+        let token = RequestNumber(lastToken)
+        let moment = moment
+        keep(runtime.request(token, moment: moment) { body(&$0, ReplyToken(token), moment) })
         commit()
         return replies[token]
     }
@@ -71,9 +72,9 @@ struct Harness {
 
     /// The coordinator that another broker loads from the log.
     func successor(_ settings: ShareStateSettings = ShareStateSettings()) -> ShareStateCoordinator {
-        var next = PartitionCoordinator(ShareStateCoordinator(settings), batchBytesMax: 1 << 20)
+        var next = PartitionCoordinator(ShareStateCoordinator(settings), maxBatchBytes: 1 << 20)
         for (index, record) in log.enumerated() {
-            next.load(record, ofTransaction: nil, at: Offset(Int64(start + index)), moment)
+            next.load(record, ofTransaction: nil, at: Offset(Int64(start + index)), moment: moment)
         }
         _ = next.loaded(moment)
         return next.core
@@ -82,15 +83,19 @@ struct Harness {
     // MARK: Calls
 
     @discardableResult
-    mutating func initialize(_ key: SharePartitionKey = key, epoch: Int32 = 1, at start: Int64? = nil) -> ShareStateReply? {
+    mutating func initialize(_ key: SharePartitionKey = key, epoch: Int32 = 1, at start: Int64? = nil)
+        -> ShareStateReply?
+    {
         decide { core, token, moment in
-            core.initialize(key, stateEpoch: epoch, startOffset: start, topicExists: true, token, moment)
+            core.initialize(key, stateEpoch: epoch, startOffset: start, topicExists: true, token: token, moment: moment)
         }
     }
 
     @discardableResult
     mutating func read(_ key: SharePartitionKey = key, leader: Int32 = 0) -> ShareStateReply? {
-        decide { core, token, moment in core.read(key, leaderEpoch: leader, topicExists: true, token, moment) }
+        decide { core, token, moment in
+            core.read(key, leaderEpoch: leader, topicExists: true, token: token, moment: moment)
+        }
     }
 
     @discardableResult
@@ -101,12 +106,14 @@ struct Harness {
     ) -> ShareStateReply? {
         let change = ShareStateChange(
             stateEpoch: epoch, leaderEpoch: leader, startOffset: start, completeCount: complete, batches: batches)
-        return decide { core, token, moment in core.write(change, key, topicExists: true, token, moment) }
+        return decide { core, token, moment in
+            core.write(change, key: key, topicExists: true, token: token, moment: moment)
+        }
     }
 
     @discardableResult
     mutating func delete(_ key: SharePartitionKey = key) -> ShareStateReply? {
-        decide { core, token, moment in core.delete(key, topicExists: true, token, moment) }
+        decide { core, token, moment in core.delete(key, topicExists: true, token: token, moment: moment) }
     }
 }
 

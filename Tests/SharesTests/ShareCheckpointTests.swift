@@ -22,26 +22,32 @@ import Testing
     }
 
     private func write(
-        _ harness: inout Harness, revision: Int64, start: Int64, _ batches: [ShareStateBatch] = [], truncatingAt end: Int64? = nil
+        _ harness: inout Harness, revision: Int64, start: Int64, _ batches: [ShareStateBatch] = [],
+        truncatingAt end: Int64? = nil
     ) {
         var checkpoint = ShareCheckpoint()
         checkpoint.revision = revision
-        var change = ShareStateChange(stateEpoch: 1, leaderEpoch: 0, startOffset: start, completeCount: 0, batches: batches)
+        var change = ShareStateChange(
+            stateEpoch: 1, leaderEpoch: 0, startOffset: start, completeCount: 0, batches: batches)
         change.checkpoint = checkpoint.encoded
         change.truncationOffset = end
-        #expect(harness.decide { $0.write(change, Harness.key, topicExists: true, $1, $2) } == .done)
+        #expect(
+            harness.decide { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
     }
 
     @Test func `a state is valid up to where the histories diverge`() {
         #expect(validEnd(stored: [:], log: [0: 0]) == 500)
         #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100]) == 500)
         #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100, 2: 130]) == 130)
-        #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 60]) == 60, "epoch 1 is lost, and so is the tail of epoch 0")
-        #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 120]) == 100, "an unclean leader has a longer epoch 0")
+        #expect(
+            validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 60]) == 60, "epoch 1 is lost, and so is the tail of epoch 0"
+        )
+        #expect(
+            validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 120]) == 100, "an unclean leader has a longer epoch 0")
         #expect(validEnd(stored: [0: 0, 1: 100], log: [2: 0]) == 0, "the disk was replaced")
     }
 
-    @Test func `a checkpoint survives encoding, and a cut one is ignored`() {
+    @Test func `a checkpoint round-trips, and a truncated one is ignored`() {
         var checkpoint = ShareCheckpoint()
         checkpoint.revision = 7
         checkpoint.recordEpochs(of: epochs([0: 0, 3: 40]))

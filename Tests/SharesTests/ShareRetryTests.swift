@@ -5,7 +5,7 @@ import Shares
 import Testing
 
 @Suite struct ShareRetryTests {
-    @Test func `delays double with each failure, differ by a fifth, and have an end`() {
+    @Test func `retry delays double, have 20 percent jitter and are capped`() {
         let policy = ShareRetryPolicy.exponential(.seconds(2), max: .seconds(60))
         for (count, seconds) in [(Int16(1), 2), (2, 4), (3, 8), (4, 16)] {
             let delays = (0..<100).map { policy.delay(afterDelivery: count, seed: $0) }
@@ -16,34 +16,36 @@ import Testing
         #expect(ShareRetryPolicy.levels([.seconds(1), .seconds(5)]).delay(afterDelivery: 9, seed: 1) == .seconds(5))
     }
 
-    @Test func `a released record waits, and its place is taken until then`() throws {
+    @Test func `a released record occupies its slot during the retry delay`() throws {
         let harness = WindowHarness {
             $0.retry = .fixed(.seconds(2))
-            $0.windowMax = 10
+            $0.maxInFlight = 10
         }
         _ = harness.fetch(1, max: 10)
-        try harness.say(.release, 0...9, 1)
+        try harness.ack(.release, 0...9, 1)
         harness.store()
         #expect(harness.fetch(2) == [] && harness.window.nextDeadline == harness.now + .seconds(2))
-        harness.pass(.seconds(2))
+        harness.advance(.seconds(2))
         #expect(harness.fetch(2) == ["0-9 x2"])
     }
 
-    @Test func `listed delays are stored, and hold up no new records`() throws {
+    @Test func `listed retry delays are persisted and do not block new records`() throws {
         let harness = WindowHarness {
             $0.retry = .levels([.seconds(1), .seconds(60)])
-            $0.windowMax = 10
+            $0.maxInFlight = 10
         }
         _ = harness.fetch(1, max: 10)
-        try harness.say(.release, 0...9, 1)
+        try harness.ack(.release, 0...9, 1)
         let write = try #require(harness.store())
         let due = Timestamp(milliseconds: harness.moment.wallClock.milliseconds + 1000)
-        #expect(write.batches == [ShareStateBatch(first: 0, last: 9, state: .available, deliveryCount: 1, notBefore: due)])
+        #expect(
+            write.batches == [ShareStateBatch(first: 0, last: 9, state: .available, deliveryCount: 1, notBefore: due)])
         #expect(harness.fetch(2, max: 10) == ["10-19 x1"])
         let stored = ShareState(stateEpoch: 1, startOffset: write.startOffset, batches: write.batches)
-        harness.window = SharePartition(stored, startOffset: 0, harness.window.settings, harness.moment)
+        harness.window = SharePartition(
+            stored, startOffset: 0, settings: harness.window.settings, moment: harness.moment)
         #expect(harness.fetch(3, max: 10) == ["10-19 x1"])
-        harness.pass(.seconds(1))
+        harness.advance(.seconds(1))
         #expect(harness.fetch(4, max: 10) == ["0-9 x2"])
     }
 
@@ -51,30 +53,32 @@ import Testing
 
     private func ordered(_ change: (inout ShareSettings) -> Void) -> WindowHarness { WindowHarness(change) }
 
-    private func take(_ harness: WindowHarness, _ holder: Int32, max count: Int = 10) -> [Int64] {
+    private func acquire(_ harness: WindowHarness, _ holder: Int32, max count: Int = 10) -> [Int64] {
         let chosen = harness.window.choose(max: count)
-        return harness.window.acquire(chosen, missing: [], for: holder, harness.moment).flatMap { Array($0.first...$0.last) }
+        return harness.window.acquire(chosen, missing: [], for: holder, moment: harness.moment).flatMap {
+            Array($0.first...$0.last)
+        }
     }
 
     @Test func `records with one key are delivered one after the other`() throws {
         let harness = ordered { $0.isOrderedByKey = true }
         #expect(harness.window.nextTraits == 0)
         harness.window.add((0..<6).map { RecordTraits(offset: $0, key: [1, 1, 2, 0, 0, 1][Int($0)]) }, through: 5)
-        #expect(take(harness, 1) == [0, 2, 3, 4])
-        #expect(take(harness, 2) == [])
-        try harness.say(.release, 0...0, 1)
+        #expect(acquire(harness, 1) == [0, 2, 3, 4])
+        #expect(acquire(harness, 2) == [])
+        try harness.ack(.release, 0...0, 1)
         harness.store()
         // The released record comes before the later ones of its key.
-        #expect(take(harness, 2) == [0])
-        try harness.say(.accept, 0...0, 2)
+        #expect(acquire(harness, 2) == [0])
+        try harness.ack(.accept, 0...0, 2)
         harness.store()
-        #expect(take(harness, 3) == [1])
+        #expect(acquire(harness, 3) == [1])
     }
 
     @Test func `higher priorities come first, and the oldest record now and then`() {
         let harness = ordered { $0.hasPriorities = true }
         harness.window.add((0..<20).map { RecordTraits(offset: $0, priority: $0 < 2 ? 1 : 9) }, through: 19)
-        #expect(take(harness, 1, max: 7) == [2, 3, 4, 5, 6, 7, 8])
-        #expect(take(harness, 2, max: 1) == [0])
+        #expect(acquire(harness, 1, max: 7) == [2, 3, 4, 5, 6, 7, 8])
+        #expect(acquire(harness, 2, max: 1) == [0])
     }
 }

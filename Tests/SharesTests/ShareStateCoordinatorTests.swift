@@ -21,7 +21,7 @@ import WireProtocol
         #expect(harness.read() == .state(ShareState(stateEpoch: 1, startOffset: nil)))
     }
 
-    @Test func `a new leader shuts out the last one`() {
+    @Test func `a new leader fences the previous leader`() {
         var harness = initialized()
         harness.read(leader: 4)
         #expect(harness.write(leader: 4) == .done)
@@ -31,7 +31,7 @@ import WireProtocol
         #expect(harness.successor().states[Harness.key]?.leaderEpoch == 5)
     }
 
-    @Test func `a new start shuts out writes for the last one`() {
+    @Test func `reinitialization fences writes with the previous state epoch`() {
         var harness = initialized()
         harness.read(leader: 3)
         harness.write([.init(5...9, .acknowledged)], start: 2, complete: 5, leader: 3)
@@ -47,7 +47,7 @@ import WireProtocol
         let count = harness.log.count
         #expect(harness.initialize(at: 3) == .done)
         harness.write(start: 20)
-        // The first call comes once more, when the group is further.
+        // The first call is repeated after the group has advanced.
         #expect(harness.initialize(at: 3) == .done)
         #expect(harness.initialize() == .done)
         #expect(harness.log.count == count + 1 && harness.states[Harness.key]?.state.startOffset == 20)
@@ -63,7 +63,7 @@ import WireProtocol
 
     // MARK: Writes
 
-    @Test func `a late write takes neither start nor count back`() {
+    @Test func `a late write lowers neither the start offset nor the delivery count`() {
         var harness = initialized()
         harness.write([.init(12...14, .acknowledged)], start: 10, complete: 3)
         harness.write(start: 8, complete: 5)
@@ -75,7 +75,7 @@ import WireProtocol
         #expect(harness.states[Harness.key]?.state.completeCount == 2)
     }
 
-    @Test func `a successor has the same states`() {
+    @Test func `share state survives a failover`() {
         var settings = ShareStateSettings()
         settings.updatesPerSnapshot = 3
         var harness = initialized(at: 0, settings)
@@ -89,16 +89,18 @@ import WireProtocol
 
     @Test func `a write with too many ranges is refused`() {
         var settings = ShareStateSettings()
-        settings.recordBytesMax = 1024 + 32 * 3
+        settings.maxRecordBytes = 1024 + 32 * 3
         var harness = initialized(at: 0, settings)
         #expect(harness.write([.init(0...0, .available), .init(2...2, .available)]) == .done)
         #expect(harness.write([.init(4...4, .available), .init(6...6, .available)])?.code == .recordListTooLarge)
         #expect(harness.write([.init(4...4, .available)]) == .done)
         // These replace what is there.
-        #expect(harness.write([.init(0...0, .available, 2), .init(2...2, .available, 2), .init(4...4, .available, 2)]) == .done)
+        #expect(
+            harness.write([.init(0...0, .available, 2), .init(2...2, .available, 2), .init(4...4, .available, 2)])
+                == .done)
     }
 
-    @Test func `a deleted state is gone for a successor, too`() {
+    @Test func `deleted state stays deleted after a failover`() {
         var harness = initialized()
         #expect(harness.delete() == .done)
         #expect(harness.delete() == .done)
@@ -106,13 +108,13 @@ import WireProtocol
         #expect(harness.successor().states.isEmpty)
     }
 
-    @Test func `the states of deleted topics go`() {
+    @Test func `share state of deleted topics is removed`() {
         var harness = initialized()
         let other = SharePartitionKey(groupId: "workers", topicId: Uuid(high: 3, low: 4), partition: 0)
         harness.initialize(other)
         harness.decide { core, token, moment in
             var step = core.removeTopics(moment) { $0 == Harness.topic }
-            step.answer(token, .done)
+            step.respond(token, reply: .done)
             return step
         }
         #expect(harness.states.keys.elementsEqual([other]))
@@ -121,7 +123,7 @@ import WireProtocol
 
     // MARK: Pruning
 
-    @Test func `the log loses what no state needs`() {
+    @Test func `unneeded log records are pruned`() {
         var settings = ShareStateSettings()
         settings.updatesPerSnapshot = 10
         var harness = initialized(at: 0, settings)
@@ -132,7 +134,7 @@ import WireProtocol
         #expect(harness.successor(settings).states == harness.states)
     }
 
-    @Test func `a quiet state does not keep the log from being pruned`() {
+    @Test func `an idle share partition does not block pruning`() {
         var harness = Harness()
         for partition in Int32(0)..<1200 {
             harness.initialize(SharePartitionKey(groupId: "quiet", topicId: Harness.topic, partition: partition))
@@ -146,7 +148,7 @@ import WireProtocol
         #expect(harness.successor().states == harness.states)
     }
 
-    @Test func `nothing is written while nobody writes`() {
+    @Test func `an idle coordinator writes nothing`() {
         var harness = initialized()
         harness.wait(.seconds(1000))
         let end = harness.start + harness.log.count
@@ -156,7 +158,7 @@ import WireProtocol
 
     /// Many old snapshots can lie in several batches, of which a crash keeps some.
     @Test func `no batch that may still be needed is pruned`() {
-        var harness = Harness(batchBytesMax: 400)
+        var harness = Harness(maxBatchBytes: 400)
         for round in Int32(1)...4 {
             for partition in Int32(0)..<20 {
                 harness.initialize(
@@ -168,23 +170,23 @@ import WireProtocol
         #expect(harness.start > 0)
     }
 
-    @Test func `a state has room for all that a window may hold, whatever becomes of each record`() throws {
+    @Test func `persisted state fits a full window with any mix of record states`() throws {
         var settings = ShareStateSettings()
-        settings.recordBytesMax = 20_000
+        settings.maxRecordBytes = 20_000
         var states = Harness(settings)
         states.initialize(at: 0)
         let members = WindowHarness {
-            $0.unfinishedMax = settings.unfinishedMax
+            $0.maxUnfinished = settings.maxUnfinished
             $0.retry = .levels([.seconds(3600)])
         }
         for holder in Int32(1)...50 {
-            for offset in members.take(holder).flatMap({ $0.first...$0.last }) {
-                try members.say([.accept, .release, .reject][Int(offset % 3)], offset...offset, holder)
+            for offset in members.acquire(holder).flatMap({ $0.first...$0.last }) {
+                try members.ack([.accept, .release, .reject][Int(offset % 3)], offset...offset, holder)
             }
             guard let write = members.window.beginWrite(members.moment) else { break }
             #expect(states.write(write.batches, start: write.startOffset, complete: write.completeCount) == .done)
-            _ = members.window.finishWrite(isStored: true, members.moment)
+            _ = members.window.finishWrite(isStored: true, moment: members.moment)
         }
-        #expect(members.window.counts.delayed == settings.unfinishedMax)
+        #expect(members.window.counts.delayed == settings.maxUnfinished)
     }
 }

@@ -3,11 +3,13 @@ import Shares
 import Testing
 
 @Suite struct ShareStateMergeTests {
-    private func merge(_ stored: [ShareStateBatch], _ changes: [ShareStateBatch], from start: Int64? = nil) -> [ShareStateBatch] {
-        ShareStateMerge.merged(stored, changes, from: start)
+    private func merge(_ stored: [ShareStateBatch], _ changes: [ShareStateBatch], from start: Int64? = nil)
+        -> [ShareStateBatch]
+    {
+        ShareStateMerge.merged(stored, changes: changes, from: start)
     }
 
-    @Test func `more deliveries win over a newer write`() {
+    @Test func `a higher delivery count wins over a newer write`() {
         let stored = [ShareStateBatch(0...9, .available, 2)]
         #expect(merge(stored, [.init(3...4, .acknowledged, 1)]) == stored)
         #expect(
@@ -15,7 +17,7 @@ import Testing
                 == [.init(0...2, .available, 2), .init(3...4, .acknowledged, 3), .init(5...9, .available, 2)])
     }
 
-    @Test func `of as many deliveries the later state wins`() {
+    @Test func `with equal delivery counts the later state wins`() {
         #expect(merge([.init(0...0, .archived)], [.init(0...0, .available)]) == [.init(0...0, .archived)])
         #expect(merge([.init(0...0, .available)], [.init(0...0, .acknowledged)]) == [.init(0...0, .acknowledged)])
     }
@@ -27,24 +29,28 @@ import Testing
         #expect(merge([.init(5...9, .available)], [delayed]) == [delayed, .init(5...9, .available)])
     }
 
-    @Test func `touching ranges alike are joined`() {
+    @Test func `adjacent equal ranges are merged`() {
         #expect(merge([.init(0...4, .acknowledged)], [.init(5...9, .acknowledged)]) == [.init(0...9, .acknowledged)])
         #expect(merge([.init(0...4, .acknowledged)], [.init(6...9, .acknowledged)]).count == 2)
     }
 
     @Test func `nothing below the start is kept`() {
-        #expect(merge([.init(0...4, .acknowledged), .init(5...9, .available)], [], from: 7) == [.init(7...9, .available)])
+        #expect(
+            merge([.init(0...4, .acknowledged), .init(5...9, .available)], [], from: 7) == [.init(7...9, .available)])
     }
 
-    @Test func `of many ranges those that are done are one`() {
+    @Test func `completed ranges are coalesced when there are many ranges`() {
         let done = (0..<500).map { (offset: Int64) -> ShareStateBatch in
             let state: ShareRecordState = offset % 2 == 0 ? .acknowledged : .archived
             return ShareStateBatch(offset...offset, state, 1 + Int16(offset % 5))
         }
-        #expect(merge(done, [.init(500...500, .available)]) == [.init(0...499, .acknowledged, 5), .init(500...500, .available)])
+        #expect(
+            merge(done, [.init(500...500, .available)]) == [
+                .init(0...499, .acknowledged, 5), .init(500...500, .available),
+            ])
     }
 
-    /// Against an array with a state for each offset.
+    /// Compares with a reference array that has one state per offset.
     @Test(arguments: 0..<200) func `ranges are merged as single offsets would be`(seed: Int) {
         var random = SplitMix(seed: UInt64(seed))
         func batches() -> [ShareStateBatch] {
@@ -56,13 +62,16 @@ import Testing
                     Int16.random(in: 1...3, using: &random))
             }
         }
-        let (old, new, start) = (batches(), batches(), Int64.random(in: 0...10, using: &random))
+        let old = batches()
+        let new = batches()
+        let start = Int64.random(in: 0...10, using: &random)
         var expected: [Int64: ShareStateBatch] = [:]
         for batch in old + new {
             for offset in batch.first...batch.last where offset >= start {
                 let known = expected[offset]
                 guard
-                    known.map({ ($0.deliveryCount, $0.state.rawValue) <= (batch.deliveryCount, batch.state.rawValue) }) ?? true
+                    known.map({ ($0.deliveryCount, $0.state.rawValue) <= (batch.deliveryCount, batch.state.rawValue) })
+                        ?? true
                 else { continue }
                 expected[offset] = .init(offset...offset, batch.state, batch.deliveryCount)
             }

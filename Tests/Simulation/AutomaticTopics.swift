@@ -1,4 +1,4 @@
-// Topics that a broker makes because a client asks for them, where the controller is a process of its own.
+// Simulates automatic topic creation in a cluster with a dedicated controller.
 
 import Basics
 import Broker
@@ -6,8 +6,8 @@ import ClusterImage
 import WireProtocol
 
 package enum AutomaticTopics {
-    /// Partitions and replicas of a topic that the first of two brokers has made; nil if there is none. The controller's file asks for 4
-    /// partitions, that of the broker has `settings`.
+    /// Returns the partition count and replication factor of a topic auto-created through the first of two brokers, or
+    /// nil on failure. The controller is configured for 4 partitions, and the broker with `settings`.
     package static func shape(_ settings: [(key: String, value: String)]) -> [Int]? {
         let nodes = SeparateNodes(
             seed: 1, controllers: 1, controllerSettings: [("num.partitions", "4")], brokers: [settings, []])
@@ -15,8 +15,8 @@ package enum AutomaticTopics {
             $0.topics = [MetadataRequest.MetadataRequestTopic { $0.name = "new" }]
             $0.allowAutoTopicCreation = true
         }
-        guard nodes.begin(), nodes.ask(request, version: 8, of: nodes.brokers[0]) != nil,
-            nodes.world.run(seconds: 10, until: { nodes.image?.topic(named: "new") != nil }),
+        guard nodes.begin(), nodes.sendRequest(request, version: 8, of: nodes.brokers[0]) != nil,
+            nodes.simulator.run(seconds: 10, until: { nodes.image?.topic(named: "new") != nil }),
             let topic = nodes.image?.topic(named: "new")
         else { return nil }
         return [topic.partitions.count, topic.partitions[0]?.replicas.count ?? 0]

@@ -1,7 +1,7 @@
-// One history, cut at one operation on the disk after the other: formatting, start, appends, rolls, compaction, retention,
-// DeleteRecords, deletion of a topic, checkpoints, snapshots of the metadata, an orderly stop, another start. In place of
-// the operation the process is killed, or the power goes. Afterwards the node must start, nothing may be gone that was
-// promised, nothing be back that was deleted, and all must come to its end.
+// Crashes a fixed workload at each of its disk operations in turn, by a kill or a power loss. The workload covers
+// formatting, startup, appends, segment rolls, compaction, retention, DeleteRecords, topic deletion, checkpoints,
+// metadata snapshots and a graceful restart. After the crash the node must start, keep all guaranteed data, restore
+// nothing deleted, and finish the workload.
 
 import Basics
 import Broker
@@ -9,10 +9,10 @@ import Replicas
 import Synchronization
 import WireProtocol
 
-/// The sweep: every seed names one place to cut at.
+/// Each seed selects one crash point.
 package enum CrashSweep {
-    /// The cut that belongs to `seed`: each operation of a history is cut twice, by a kill and by a loss of power, then the
-    /// next history begins.
+    /// Runs the crash for `seed`. Each operation takes two seeds, a kill and a power loss; later seeds continue with
+    /// the next workload.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
         var index = Int(seed &- 1)
         var history: UInt64 = 1
@@ -20,13 +20,13 @@ package enum CrashSweep {
             index -= 2 * operations(of: history)
             history += 1
         }
-        return SweptHistory(seed: history, cut: index / 2 + 1, power: index % 2 == 0).run()
+        return CrashRun(seed: history, cut: index / 2 + 1, power: index % 2 == 0).run()
     }
 
-    /// How many operations a history has that nothing cuts.
+    /// The number of disk operations in a workload without a crash.
     package static func operations(of history: UInt64) -> Int {
         if let known = counts.withLock({ $0[history] }) { return known }
-        let whole = SweptHistory(seed: history, cut: .max, power: false)
+        let whole = CrashRun(seed: history, cut: .max, power: false)
         let outcome = whole.run()
         precondition(outcome.violations.isEmpty, "a history without a cut: \(outcome.violations)")
         counts.withLock { $0[history] = whole.operations }
@@ -36,46 +36,46 @@ package enum CrashSweep {
     private static let counts = Mutex<[UInt64: Int]>([:])
 }
 
-/// One run of a history.
-private final class SweptHistory {
-    private let world: World
+/// One run of the workload.
+private final class CrashRun {
+    private let simulator: Simulator
     private let internet: VirtualInternet
     private let machine: Machine
     private let power: Bool
-    private let users: [(oracle: Oracle, producer: SimulatedProducer)]
+    private let users: [(oracle: PartitionOracle, producer: SimulatedProducer)]
     private let admin: Peer
     private var durable: [String: Int64] = [:]
     private var deletedBelow: Int64 = 0
     private var reader: SimulatedConsumer?
-    /// The topic was said to be there, and to be gone.
-    private var passing = (wasMade: false, isGone: false)
+    /// Whether the temporary topic's creation and deletion were acknowledged.
+    private var temporaryTopic = (wasMade: false, isGone: false)
 
     var operations: Int { machine.disk.faults.operations }
 
     init(seed: UInt64, cut: Int, power: Bool) {
-        let world = World(seed: seed)
-        self.world = world
+        let simulator = Simulator(seed: seed)
+        self.simulator = simulator
         self.power = power
-        internet = VirtualInternet(world)
+        internet = VirtualInternet(simulator)
         machine = Machine(
-            world, internet,
-            [
+            simulator, internet: internet,
+            settings: [
                 ("replica.high.watermark.checkpoint.interval.ms", "100"),
                 ("metadata.log.max.record.bytes.between.snapshots", "600"),
                 ("internal.metadata.log.segment.bytes", "500"), ("metadata.max.retention.bytes", "1500"),
             ])
         let policies: [(String, Policy, Bool)] = [("c", .compact, true), ("d", .delete, false), ("k", .keepAll, true)]
-        users = policies.map { [internet] topic, policy, isStrict in
-            let oracle = Oracle(world, policy, isStrict: isStrict, topic: topic)
-            return (oracle, SimulatedProducer(world, internet, oracle, total: 40))
+        users = policies.map { [internet] topic, policy, usesFsync in
+            let oracle = PartitionOracle(simulator, policy: policy, usesFsync: usesFsync, topic: topic)
+            return (oracle, SimulatedProducer(simulator, internet: internet, oracle: oracle, total: 40))
         }
-        admin = Peer("admin", world, internet)
-        if cut < .max { machine.disk.faults.cut(at: cut) { [weak self] in self?.strike() } }
+        admin = Peer("admin", simulator: simulator, internet: internet)
+        if cut < .max { machine.disk.faults.crash(at: cut) { [weak self] in self?.crash() } }
     }
 
-    private func strike() {
+    private func crash() {
         noteDurable()
-        world.addTrace("CUT at operation \(operations)")
+        simulator.addTrace("CUT at operation \(operations)")
         machine.kill(power: power)
     }
 
@@ -85,9 +85,9 @@ private final class SweptHistory {
         }
     }
 
-    private func violate(_ text: String) { users[0].oracle.violate(text) }
+    private func recordViolation(_ text: String) { users[0].oracle.recordViolation(text) }
 
-    // MARK: The history
+    // MARK: Workload
 
     func run() -> ProduceAndFetch.SimulationOutcome {
         start()
@@ -104,39 +104,41 @@ private final class SweptHistory {
         start()
         finish()
         return ProduceAndFetch.SimulationOutcome(
-            violations: users.flatMap(\.oracle.violations), trace: world.trace, traceHash: world.traceHash,
-            events: world.eventCount, simulatedSeconds: Double(world.now) / 1e9)
+            violations: users.flatMap(\.oracle.violations), trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
-    /// Starts the node, again if the cut comes meanwhile.
+    /// Starts the node, and restarts it if it crashes during startup.
     private func start() {
-        if machine.disk.faults.isCut { return recover() }
+        if machine.disk.faults.hasCrashed { return recover() }
         machine.start()
-        if machine.disk.faults.isCut { return recover() }
-        if let failure = machine.failure { violate("did not start: \(failure)") }
+        if machine.disk.faults.hasCrashed { return recover() }
+        if let failure = machine.failure { recordViolation("did not start: \(failure)") }
     }
 
     private func recover() {
-        machine.disk.faults.endCut()
+        machine.disk.faults.clearCrash()
         machine.start()
-        if let failure = machine.failure { return violate("did not start after the cut: \(failure)") }
+        if let failure = machine.failure { return recordViolation("did not start after the cut: \(failure)") }
         let status = machine.broker?.replicaStatus ?? []
         for (oracle, producer) in users {
             let after = status.first { $0.id.topic == oracle.topic }
-            if producer.hasTopic, after == nil { oracle.violate("the topic was created and is gone") }
+            if producer.hasTopic, after == nil { oracle.recordViolation("the topic was created and is gone") }
             guard power else { continue }
             oracle.lostPower(durableBelow: durable[oracle.topic] ?? 0, end: after?.endOffset.rawValue ?? 0)
         }
         if power { reader?.rewind() }
         let isThere = status.contains { $0.id.topic == "gone" }
-        if passing.isGone, isThere { violate("a deleted topic is back") }
-        if passing.wasMade, !passing.isGone, !isThere, !isDeleting { violate("a topic was made and is gone") }
+        if temporaryTopic.isGone, isThere { recordViolation("a deleted topic is back") }
+        if temporaryTopic.wasMade, !temporaryTopic.isGone, !isThere, !isDeleting {
+            recordViolation("a topic was made and is gone")
+        }
     }
 
-    /// Runs the world; if the cut comes, starts the node again and goes on.
+    /// Runs the simulation, restarting the node if it crashes.
     private func advance(_ seconds: Int64, until isDone: () -> Bool) -> Bool {
-        let isEnded = world.run(seconds: seconds, until: { isDone() || machine.disk.faults.isCut })
-        guard machine.disk.faults.isCut else { return isEnded }
+        let isEnded = simulator.run(seconds: seconds, until: { isDone() || machine.disk.faults.hasCrashed })
+        guard machine.disk.faults.hasCrashed else { return isEnded }
         recover()
         return machine.failure == nil && advance(seconds, until: isDone)
     }
@@ -145,9 +147,9 @@ private final class SweptHistory {
 
     private var isDeleting = false
 
-    /// Sends a request, again until it is answered well.
-    private func ask<Request: RequestMessage>(
-        _ what: String, _ request: Request, version: Int16, _ isGood: @escaping (Request.Response) -> Bool
+    /// Retries a request until `isGood` accepts the response.
+    private func sendRequest<Request: RequestMessage>(
+        _ what: String, request: Request, version: Int16, isGood: @escaping (Request.Response) -> Bool
     ) {
         var isDone = false
         func again() { admin.loop.enter(after: 20_000_000) { attempt() } }
@@ -160,7 +162,7 @@ private final class SweptHistory {
             }
         }
         admin.loop.enter(after: 0) { attempt() }
-        if !advance(60, until: { isDone }) { violate("\(what) does not come to an end") }
+        if !advance(60, until: { isDone }) { recordViolation("\(what) does not come to an end") }
     }
 
     private func make(_ topic: String) {
@@ -173,20 +175,20 @@ private final class SweptHistory {
                 }
             ]
         }
-        ask("the creation", request, version: 7) { response in
+        sendRequest("the creation", request: request, version: 7) { response in
             let code = response.topics[0].errorCode
-            self.passing.wasMade = code == ErrorCode.none || code == .topicAlreadyExists
-            return self.passing.wasMade
+            self.temporaryTopic.wasMade = code == ErrorCode.none || code == .topicAlreadyExists
+            return self.temporaryTopic.wasMade
         }
     }
 
     private func delete(topic: String) {
         isDeleting = true
         let request = DeleteTopicsRequest { $0.topicNames = [topic] }
-        ask("the deletion", request, version: 4) { response in
+        sendRequest("the deletion", request: request, version: 4) { response in
             let code = response.responses[0].errorCode
-            self.passing.isGone = code == ErrorCode.none || code == .unknownTopicOrPartition
-            return self.passing.isGone
+            self.temporaryTopic.isGone = code == ErrorCode.none || code == .unknownTopicOrPartition
+            return self.temporaryTopic.isGone
         }
     }
 
@@ -200,10 +202,10 @@ private final class SweptHistory {
                 }
             ]
         }
-        ask("the deletion of records", request, version: 1) { response in
-            let answer = response.topics[0].partitions[0]
-            guard answer.errorCode == .none else { return false }
-            self.deletedBelow = answer.lowWatermark
+        sendRequest("the deletion of records", request: request, version: 1) { response in
+            let result = response.topics[0].partitions[0]
+            guard result.errorCode == .none else { return false }
+            self.deletedBelow = result.lowWatermark
             return true
         }
     }
@@ -211,17 +213,18 @@ private final class SweptHistory {
     private func finish() {
         for (oracle, producer) in users where machine.failure == nil {
             guard advance(60, until: { producer.isDone }) else {
-                return oracle.violate("the producer does not come to an end")
+                return oracle.recordViolation("the producer does not come to an end")
             }
-            let last = SimulatedConsumer("last \(oracle.topic)", world, internet, oracle)
+            let last = SimulatedConsumer(
+                "last \(oracle.topic)", simulator: simulator, internet: internet, oracle: oracle)
             reader = last
             last.start()
             let isWhole = advance(60) { last.highWatermark >= 0 && last.offset >= last.highWatermark }
-            guard isWhole else { return oracle.violate("the last consumer does not come to the end") }
+            guard isWhole else { return oracle.recordViolation("the last consumer does not come to the end") }
             let status = machine.broker?.replicaStatus.first { $0.id.topic == oracle.topic }
             let start = max(last.startOffset, status?.startOffset.rawValue ?? 0)
             oracle.final(last.records, from: start, to: last.offset)
-            if oracle.policy == .delete, start < deletedBelow { oracle.violate("deleted records are back") }
+            if oracle.policy == .delete, start < deletedBelow { oracle.recordViolation("deleted records are back") }
         }
     }
 }

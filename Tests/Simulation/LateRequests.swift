@@ -1,7 +1,6 @@
-// A client asks a broker that is cut off from the controllers, and gives up. Somebody else asks another broker for the same and builds on
-// the result. Then the way is open again.
-//
-// What must be true: nothing that was given up is done any more, whatever the clocks of the machines say.
+// Checks that abandoned admin requests are never applied late, whatever the machines' clocks say. A client gives up on
+// a broker that is partitioned from the controllers. Another client repeats the request elsewhere and builds on the
+// result; then the partition heals.
 
 import Basics
 import Broker
@@ -13,7 +12,7 @@ package enum LateRequests {
     package enum End: CaseIterable, Sendable {
         /// Its connections end.
         case disconnects
-        /// It keeps its connections. Its requests say how long they count.
+        /// The client stays connected, and its requests' timeouts expire.
         case timesOut
     }
 
@@ -24,68 +23,85 @@ package enum LateRequests {
                 CreateTopicsRequest.CreatableTopic {
                     $0.name = name
                     $0.assignments = [CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = [11] }]
-                    ($0.numPartitions, $0.replicationFactor) = (-1, -1)
+                    $0.numPartitions = -1
+                    $0.replicationFactor = -1
                 }
             }
         }
     }
 
-    private static let deletion = DeleteTopicsRequest { ($0.topicNames, $0.timeoutMs) = (["orders"], 5000) }
+    private static let deletion = DeleteTopicsRequest {
+        $0.topicNames = ["orders"]
+        $0.timeoutMs = 5000
+    }
 
     private static func setting(_ value: String) -> IncrementalAlterConfigsRequest {
         IncrementalAlterConfigsRequest {
             $0.resources = [
                 IncrementalAlterConfigsRequest.AlterConfigsResource {
-                    ($0.resourceType, $0.resourceName) = (ConfigurationResource.Kind.topic.rawValue, "other")
-                    $0.configs = [IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = ("retention.ms", value) }]
+                    $0.resourceType = ConfigurationResource.Kind.topic.rawValue
+                    $0.resourceName = "other"
+                    $0.configs = [
+                        IncrementalAlterConfigsRequest.AlterableConfig {
+                            $0.name = "retention.ms"
+                            $0.value = value
+                        }
+                    ]
                 }
             ]
         }
     }
 
     /// Begins with both topics, and with two requests at the second broker that its clients have given up.
-    private static func prepare(_ nodes: SeparateNodes, _ end: End) -> Bool {
+    private static func prepare(_ nodes: SeparateNodes, end: End) -> Bool {
         let far = nodes.brokers[1]
-        guard nodes.begin(), nodes.ask(creation("orders", "other"), version: 5, of: nodes.brokers[0])?.isDone ?? false,
-            nodes.world.run(seconds: 10, until: { far.broker?.image.topic(named: "orders") != nil })
+        guard nodes.begin(),
+            nodes.sendRequest(creation("orders", "other"), version: 5, of: nodes.brokers[0])?.isDone ?? false,
+            nodes.simulator.run(seconds: 10, until: { far.broker?.image.topic(named: "orders") != nil })
         else { return false }
         nodes.wait(seconds: 5)
         nodes.cutOff(far, seconds: 20)
         let deleting = nodes.send(deletion, version: 5, to: far)
         let setting = nodes.send(setting("1111111"), version: 1, to: far)
         nodes.wait(seconds: 5)
-        // A change of settings does not say how long it counts.
+        // IncrementalAlterConfigs has no timeout field.
         for peer in end == .disconnects ? [deleting, setting] : [setting] { peer.loop.enter(after: 0) { peer.close() } }
         return true
     }
 
-    /// What has become of a topic that was deleted and made anew, and of a setting that was changed since: nil if both are there.
-    /// `noticesSilence`: the broker that is cut off soon looks for another controller. If not, its requests wait in the connection.
-    package static func loss(seed: UInt64, _ end: End, controllers: Int, noticesSilence: Bool) -> String? {
+    /// Describes damage to the recreated topic or the newer setting, or returns nil if both survive. With
+    /// `noticesSilence`, the partitioned broker soon looks for another controller; otherwise its requests wait in the
+    /// connection.
+    package static func loss(seed: UInt64, end: End, controllers: Int, noticesSilence: Bool) -> String? {
         let timeout = [("controller.quorum.fetch.timeout.ms", noticesSilence ? "1000" : "100000")]
-        let nodes = SeparateNodes(seed: seed, controllers: controllers, timeout, brokers: [[], []])
-        guard prepare(nodes, end) else { return "the world does not begin" }
+        let nodes = SeparateNodes(seed: seed, controllers: controllers, common: timeout, brokers: [[], []])
+        guard prepare(nodes, end: end) else { return "the world does not begin" }
         let near = nodes.brokers[0]
-        guard nodes.ask(deletion, version: 5, of: near)?.responses.first?.errorCode == ErrorCode.none,
-            let created = nodes.ask(creation("orders"), version: 7, of: near), created.isDone,
-            nodes.ask(setting("2222222"), version: 1, of: near)?.responses.first?.errorCode == ErrorCode.none
+        guard nodes.sendRequest(deletion, version: 5, of: near)?.responses.first?.errorCode == ErrorCode.none,
+            let created = nodes.sendRequest(creation("orders"), version: 7, of: near), created.isDone,
+            nodes.sendRequest(setting("2222222"), version: 1, of: near)?.responses.first?.errorCode == ErrorCode.none
         else { return "the other broker does not answer" }
         nodes.wait(seconds: 60)
-        guard nodes.image?.topic(named: "orders")?.id == created.topics.first?.topicId else { return "the newer topic is gone" }
-        let value = nodes.image?.configuration(.topic, "other")["retention.ms"]
+        guard nodes.image?.topic(named: "orders")?.id == created.topics.first?.topicId else {
+            return "the newer topic is gone"
+        }
+        let value = nodes.image?.configuration(.topic, name: "other")["retention.ms"]
         return value == "2222222" ? nil : "the setting is \(value ?? "gone")"
     }
 
-    /// What has become of a topic that was made anew, after the response to its deletion was lost and the broker has asked again; nil if
-    /// it is there.
+    /// Describes damage to a recreated topic after the broker retried a deletion whose response was lost, or returns
+    /// nil if it survives.
     package static func lossByRepetition(seed: UInt64) -> String? {
         let nodes = SeparateNodes(seed: seed, controllers: 1, brokers: [[], []])
-        let (controller, near, far) = (nodes.controllers[0], nodes.brokers[0], nodes.brokers[1])
-        guard nodes.begin(), nodes.ask(creation("orders"), version: 5, of: near)?.isDone ?? false,
+        let controller = nodes.controllers[0]
+        let near = nodes.brokers[0]
+        let far = nodes.brokers[1]
+        guard nodes.begin(), nodes.sendRequest(creation("orders"), version: 5, of: near)?.isDone ?? false,
             // The broker has its connection to the controller afterwards.
-            nodes.ask(creation("other"), version: 5, of: far)?.isDone ?? false,
-            // The response may come before the metadata. Only a broker that has known the topic shows that it is deleted.
-            nodes.world.run(seconds: 10, until: { nodes.image?.topic(named: "orders") != nil })
+            nodes.sendRequest(creation("other"), version: 5, of: far)?.isDone ?? false,
+            // The response may come before the metadata. Only a broker that has known the topic shows that it is
+            // deleted.
+            nodes.simulator.run(seconds: 10, until: { nodes.image?.topic(named: "orders") != nil })
         else { return "the world does not begin" }
         nodes.internet.close(from: controller.name, to: far.name, for: 5_000_000_000)
         let deletion = DeleteTopicsRequest {
@@ -94,15 +110,18 @@ package enum LateRequests {
         }
         var code: ErrorCode?
         nodes.send(deletion, version: 6, to: far) { code = $0.responses.first?.errorCode }
-        guard nodes.world.run(seconds: 2, until: { nodes.image?.topic(named: "orders") == nil }),
-            let created = nodes.ask(creation("orders"), version: 7, of: near), created.isDone
+        guard nodes.simulator.run(seconds: 2, until: { nodes.image?.topic(named: "orders") == nil }),
+            let created = nodes.sendRequest(creation("orders"), version: 7, of: near), created.isDone
         else { return "the topic is not made anew" }
         controller.kill(power: true)
         nodes.wait(seconds: 1)
         controller.start()
         nodes.wait(seconds: 60)
-        guard nodes.image?.topic(named: "orders")?.id == created.topics.first?.topicId else { return "the newer topic is gone" }
-        return code == .unknownTopicOrPartition ? nil : "the deletion was not sent again: \(code.map { "\($0)" } ?? "no response")"
+        guard nodes.image?.topic(named: "orders")?.id == created.topics.first?.topicId else {
+            return "the newer topic is gone"
+        }
+        return code == .unknownTopicOrPartition
+            ? nil : "the deletion was not sent again: \(code.map { "\($0)" } ?? "no response")"
     }
 }
 

@@ -1,6 +1,6 @@
-// One log against a plain array: random appends, reads, syncs, truncations, deletions, compactions, stops, kills and power
-// cuts, on the virtual disk. After each step the log must be what the array says; where compaction ran, a record may be
-// missing if a later one has its key.
+// A model-based test of `PartitionLog`: random appends, reads, syncs, truncations, deletions, compactions, stops, kills
+// and power losses on the virtual disk. The log must match an in-memory model, except that compaction may remove a
+// record whose key occurs later.
 
 import Basics
 import Bytes
@@ -14,22 +14,22 @@ package enum LogModel {
     package typealias Outcome = ProduceAndFetch.SimulationOutcome
 
     package static func run(seed: UInt64) -> Outcome {
-        let world = World(seed: seed)
-        let history = LogHistory(world)
+        let simulator = Simulator(seed: seed)
+        let history = LogHistory(simulator)
         do throws(StorageError) {
             try history.open(isClean: true)
-            for _ in 0..<world.number(in: 20...120) where history.violations.isEmpty { try history.step() }
+            for _ in 0..<simulator.number(in: 20...120) where history.violations.isEmpty { try history.step() }
             try history.check()
         } catch {
-            history.violate("\(error)")
+            history.recordViolation("\(error)")
         }
         return Outcome(
-            violations: history.violations, trace: world.trace, traceHash: world.traceHash, events: world.eventCount,
-            simulatedSeconds: Double(world.now) / 1e9)
+            violations: history.violations, trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount,
+            simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }
 
-/// A record as the array remembers it.
 private struct ModelRecord: Equatable {
     var key: String
     var value: String?
@@ -48,15 +48,15 @@ private final class LogHistory {
     private static let directory = "/data/t-0"
     private static let producers: [Int64] = [11, 12, 13]
 
-    private let world: World
+    private let simulator: Simulator
     private let disk: VirtualDisk
     private var log: PartitionLog?
     private var configuration = LogConfiguration()
-    /// Compacted worlds have no transactions: whose records went would be another model.
+    /// Compacted runs have no transactions, which would need a different model.
     private let isCompacted: Bool
     private(set) var violations: [String] = []
 
-    // The array, and what the checkpoints of the folder say.
+    // The model, and the checkpointed values.
     private var records: [Int64: ModelRecord] = [:]
     private var transactions: [ModelTransaction] = []
     private var sequences: [Int64: Int32] = [:]
@@ -68,18 +68,18 @@ private final class LogHistory {
     private var wasCompacted = false
     private var compactedBelow: Int64 = 0
     private var epoch: Int32 = 0
-    /// Logs of deleted topics of the same name, that somebody still holds, and a cleaning of each.
+    /// Still-referenced logs of deleted topics with the same name, each with a compaction in progress.
     private var former: [(log: PartitionLog, cleaning: CompactionRun?)] = []
-    /// Chance of its own for them.
-    private var ghosts: SeededRandom
+    /// A separate random stream for operations on deleted logs.
+    private var deletionRandom: SeededRandom
 
-    init(_ world: World) {
-        self.world = world
-        ghosts = SeededRandom(seed: world.seed ^ 0x6768_6f73)
-        disk = VirtualDisk(world)
-        isCompacted = world.chance(50)
-        configuration.segmentBytes = world.number(in: 200...2000)
-        configuration.indexIntervalBytes = world.number(in: 0...300)
+    init(_ simulator: Simulator) {
+        self.simulator = simulator
+        deletionRandom = SeededRandom(seed: simulator.seed ^ 0x6768_6f73)
+        disk = VirtualDisk(simulator)
+        isCompacted = simulator.chance(50)
+        configuration.segmentBytes = simulator.number(in: 200...2000)
+        configuration.indexIntervalBytes = simulator.number(in: 0...300)
         configuration.isCompacted = isCompacted
         configuration.hasDeletePolicy = !isCompacted
         configuration.deleteRetentionMilliseconds = .max / 4
@@ -88,15 +88,15 @@ private final class LogHistory {
         try? disk.syncDirectory("/")
     }
 
-    func violate(_ text: String) {
-        world.addTrace("VIOLATION \(text)")
+    func recordViolation(_ text: String) {
+        simulator.addTrace("VIOLATION \(text)")
         violations.append(text)
     }
 
     // MARK: Steps
 
     func step() throws(StorageError) {
-        switch world.number(in: 0...99) {
+        switch simulator.number(in: 0...99) {
         case 0..<45: try append()
         case 45..<60: try read()
         case 60..<66: try current.sync()
@@ -109,8 +109,8 @@ private final class LogHistory {
         case 93..<96: try kill()
         default: try cutPower()
         }
-        if Int.random(in: 0..<100, using: &ghosts) < 4 { try deleteAndMakeAnew() }
-        haunt()
+        if Int.random(in: 0..<100, using: &deletionRandom) < 4 { try recreateTopic() }
+        useDeletedLog()
     }
 
     private var current: PartitionLog {
@@ -118,7 +118,7 @@ private final class LogHistory {
         return log
     }
 
-    func open(isClean: Bool, _ unsynced: UnsyncedWrites = .present) throws(StorageError) {
+    func open(isClean: Bool, unsynced: UnsyncedWrites = .present) throws(StorageError) {
         var loader = LogLoader(
             partition: LogHistory.partition, directory: LogHistory.directory, fileSystem: disk,
             configuration: configuration, isClean: isClean, recoveryPoint: recoveryPoint,
@@ -134,7 +134,7 @@ private final class LogHistory {
         recoveryPoint = current.recoveryPoint
         writtenStart = current.startOffset.rawValue
         cleaned = current.compaction.cleaned
-        world.addTrace("checkpoint \(recoveryPoint) start \(writtenStart)")
+        simulator.addTrace("checkpoint \(recoveryPoint) start \(writtenStart)")
     }
 
     // MARK: Appending
@@ -142,51 +142,51 @@ private final class LogHistory {
     private func append() throws(StorageError) {
         var batches: [RecordBatch] = []
         var offset = end
-        for _ in 0..<world.number(in: 1...3) {
-            if !isCompacted, world.chance(30) {
+        for _ in 0..<simulator.number(in: 1...3) {
+            if !isCompacted, simulator.chance(30) {
                 offset = appendTransactional(&batches, at: offset)
             } else {
                 offset = appendPlain(&batches, at: offset)
             }
         }
         var plan = current.plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
-        if plan.leavesOut { violate("refused a batch") }
+        if plan.leavesOut { recordViolation("refused a batch") }
         try current.write(&plan)
-        if world.chance(10) { return try takeBack(plan) }
+        if simulator.chance(10) { return try rollBack(plan) }
         current.publish(plan)
         current.dropCommittedTransactions(below: current.endOffset)
         end = offset
-        world.addTrace("append to \(end)")
-        if current.endOffset.rawValue != end { violate("the log ends at \(current.endOffset), not at \(end)") }
+        simulator.addTrace("append to \(end)")
+        if current.endOffset.rawValue != end { recordViolation("the log ends at \(current.endOffset), not at \(end)") }
     }
 
     /// The write failed: nothing of it may remain.
-    private func takeBack(_ plan: PartitionLog.AppendPlan) throws(StorageError) {
+    private func rollBack(_ plan: PartitionLog.AppendPlan) throws(StorageError) {
         current.rollBack(plan)
-        world.addTrace("taken back")
-        // Else a power cut could bring it back: its producer was told of no more than a failure, but the array is exact.
+        simulator.addTrace("taken back")
+        // Sync, or a power loss could restore the failed write. That would be legal, but the model is exact.
         try current.view.active.file().storage.sync()
         try disk.storage.syncDirectory(LogHistory.directory)
         forget(behind: end)
     }
 
     private func appendPlain(_ batches: inout [RecordBatch], at offset: Int64) -> Int64 {
-        let made = (0..<world.number(in: 1...4)).map { index in
+        let made = (0..<simulator.number(in: 1...4)).map { index in
             ModelRecord(
-                key: "k\(world.number(in: 0...7))",
-                value: world.chance(15)
-                    ? nil : "v\(offset + Int64(index))" + String(repeating: "x", count: world.number(in: 0...60)))
+                key: "k\(simulator.number(in: 0...7))",
+                value: simulator.chance(15)
+                    ? nil : "v\(offset + Int64(index))" + String(repeating: "x", count: simulator.number(in: 0...60)))
         }
         for (index, record) in made.enumerated() { records[offset + Int64(index)] = record }
-        batches.append(batch(made, producer: world.chance(50) ? 10 : nil))
+        batches.append(batch(made, producer: simulator.chance(50) ? 10 : nil))
         return offset + Int64(made.count)
     }
 
     private func appendTransactional(_ batches: inout [RecordBatch], at offset: Int64) -> Int64 {
-        let id = LogHistory.producers[world.number(in: 0...2)]
-        if let open = transactions.firstIndex(where: { $0.producerId == id && $0.last == nil }), world.chance(50) {
+        let id = LogHistory.producers[simulator.number(in: 0...2)]
+        if let open = transactions.firstIndex(where: { $0.producerId == id && $0.last == nil }), simulator.chance(50) {
             transactions[open].last = offset
-            transactions[open].isAborted = world.chance(50)
+            transactions[open].isAborted = simulator.chance(50)
             batches.append(marker(id, isCommit: !transactions[open].isAborted))
             return offset + 1
         }
@@ -213,7 +213,7 @@ private final class LogHistory {
                 timestamp: Timestamp(milliseconds: 1000 + end), key: ByteSlice(Array(record.key.utf8)),
                 value: record.value.map { ByteSlice(Array($0.utf8)) })
         }
-        let type: CompressionType = world.chance(30) ? .lz4 : .none
+        let type: CompressionType = simulator.chance(30) ? .lz4 : .none
         guard let bytes = try? builder.finish(type), let batch = RecordBatch(bytes) else {
             preconditionFailure("a batch that was just built")
         }
@@ -236,7 +236,7 @@ private final class LogHistory {
 
     // MARK: Shortening
 
-    /// The array without what lies at `offset` or behind it.
+    /// Truncates the model to `offset`.
     private func forget(behind offset: Int64) {
         end = offset
         records = records.filter { $0.key < offset }
@@ -253,14 +253,14 @@ private final class LogHistory {
     }
 
     private func truncate() throws(StorageError) {
-        guard end > start, world.chance(60) else { return }
+        guard end > start, simulator.chance(60) else { return }
         // What was compacted is committed, and what is committed is never cut off.
         let lowest = max(start, compactedBelow)
         guard lowest <= end else { return }
-        let target = Int64(world.number(in: Int(lowest)...Int(end)))
+        let target = Int64(simulator.number(in: Int(lowest)...Int(end)))
         let cut = try current.truncate(to: Offset(target)).rawValue
-        world.addTrace("truncate to \(target), cut at \(cut)")
-        if cut > target { violate("cut at \(cut), asked for \(target)") }
+        simulator.addTrace("truncate to \(target), cut at \(cut)")
+        if cut > target { recordViolation("cut at \(cut), asked for \(target)") }
         forget(behind: min(cut, end))
         start = min(start, end)
         checkpoint()
@@ -268,13 +268,13 @@ private final class LogHistory {
 
     private func deleteRecords() throws(StorageError) {
         guard end > start else { return }
-        start = Int64(world.number(in: Int(start)...Int(end)))
+        start = Int64(simulator.number(in: Int(start)...Int(end)))
         current.advanceStart(to: Offset(start))
         try current.syncSealed()
         checkpoint()
         let paths = try current.removeBelowStart()
-        world.addTrace("delete below \(start): \(paths.count) files")
-        for path in paths where world.chance(70) { try disk.storage.remove(path) }
+        simulator.addTrace("delete below \(start): \(paths.count) files")
+        for path in paths where simulator.chance(70) { try disk.storage.remove(path) }
     }
 
     private func compact() throws(StorageError) {
@@ -284,17 +284,18 @@ private final class LogHistory {
         let now = Timestamp(milliseconds: 1_000_000)
         let range = try current.cleanableRange(stable: current.endOffset, now: now)
         guard range.end > range.firstDirty else { return }
-        let table = CompactionRun.Table(bytes: world.number(in: 400...4000), loadFactor: 0.9, seed: (1, world.next()))
-        let run = try CompactionRun(current, range, table, now: now)
+        let table = CompactionRun.Table(
+            bytes: simulator.number(in: 400...4000), loadFactor: 0.9, seed: (1, simulator.next()))
+        let run = try CompactionRun(current, range: range, table: table, now: now)
         wasCompacted = true
         while true {
             let step = try run.step()
             for path in step.removed { try disk.storage.remove(path) }
             guard let done = step.cleaned else { continue }
             current.recordCompacted(below: done)
-            // Records behind `done` may have made others needless, too.
+            // Records after `done` may also have superseded earlier ones.
             compactedBelow = max(compactedBelow, range.end.rawValue)
-            world.addTrace("compacted below \(done)")
+            simulator.addTrace("compacted below \(done)")
             return
         }
     }
@@ -302,51 +303,60 @@ private final class LogHistory {
     // MARK: Deletion
 
     /// The topic is deleted, and one of the same name is made.
-    private func deleteAndMakeAnew() throws(StorageError) {
+    private func recreateTopic() throws(StorageError) {
         let old = current
         let now = Timestamp(milliseconds: 1_000_000)
         try old.syncSealed()
         let range = try old.cleanableRange(stable: old.endOffset, now: now)
         let table = CompactionRun.Table(bytes: 4000, loadFactor: 0.9, seed: (1, 2))
         var cleaning: CompactionRun?
-        if range.end > range.firstDirty { cleaning = try CompactionRun(old, range, table, now: now) }
+        if range.end > range.firstDirty { cleaning = try CompactionRun(old, range: range, table: table, now: now) }
         former.append((old, cleaning))
         old.retire()
         try disk.storage.rename(LogHistory.directory, to: LogHistory.directory + ".\(former.count)-delete")
         try disk.storage.createDirectory(LogHistory.directory)
         try disk.storage.syncDirectory("/data")
-        (records, transactions, sequences) = ([:], [], [:])
-        (end, start, recoveryPoint, writtenStart) = (0, 0, .zero, 0)
-        (cleaned, wasCompacted, compactedBelow, epoch) = (nil, false, 0, 0)
-        world.addTrace("DELETED and made anew")
+        records = [:]
+        transactions = []
+        sequences = [:]
+        end = 0
+        start = 0
+        recoveryPoint = .zero
+        writtenStart = 0
+        cleaned = nil
+        wasCompacted = false
+        compactedBelow = 0
+        epoch = 0
+        simulator.addTrace("DELETED and made anew")
         try open(isClean: true)
     }
 
-    /// Work that was under way at a deletion comes to the log of the deleted topic.
-    private func haunt() {
-        guard let ghost = former.randomElement(using: &ghosts) else { return }
+    /// Simulates in-flight work that reaches a log after its topic was deleted.
+    private func useDeletedLog() {
+        guard let deleted = former.randomElement(using: &deletionRandom) else { return }
         do throws(StorageError) {
-            switch Int.random(in: 0..<8, using: &ghosts) {
-            case 0: try ghost.log.rollActive()
-            case 1: try ghost.log.sync()
-            case 2: _ = try ghost.log.truncate(to: ghost.log.startOffset)
-            case 3: try ghost.log.truncateFully(startingAt: ghost.log.endOffset)
+            switch Int.random(in: 0..<8, using: &deletionRandom) {
+            case 0: try deleted.log.rollActive()
+            case 1: try deleted.log.sync()
+            case 2: _ = try deleted.log.truncate(to: deleted.log.startOffset)
+            case 3: try deleted.log.truncateFully(startingAt: deleted.log.endOffset)
             case 4:
-                ghost.log.advanceStart(to: ghost.log.endOffset)
-                _ = try ghost.log.removeBelowStart()
-            case 5: _ = try ghost.cleaning?.step()
-            case 6: ghost.cleaning?.abort()
-            default: try append(toFormer: ghost.log)
+                deleted.log.advanceStart(to: deleted.log.endOffset)
+                _ = try deleted.log.removeBelowStart()
+            case 5: _ = try deleted.cleaning?.step()
+            case 6: deleted.cleaning?.abort()
+            default: try append(toFormer: deleted.log)
             }
         } catch {
-            // Whoever comes too late is told so.
-            if error != .closed { violate("the log of a deleted topic says \(error)") }
+            // Late operations may fail only with `closed`.
+            if error != .closed { recordViolation("the log of a deleted topic says \(error)") }
         }
     }
 
     private func append(toFormer log: PartitionLog) throws(StorageError) {
         var builder = RecordBatchBuilder()
-        builder.append(timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice([UInt8](repeating: 7, count: 150)))
+        builder.append(
+            timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice([UInt8](repeating: 7, count: 150)))
         guard let bytes = try? builder.finish(), let batch = RecordBatch(bytes) else { return }
         var plan = log.plan([batch], epoch: LeaderEpoch(1), at: Instant(nanoseconds: 0))
         do throws(StorageError) {
@@ -358,79 +368,82 @@ private final class LogHistory {
         log.publish(plan)
     }
 
-    // MARK: Ends
+    // MARK: Restarts
 
     private func stop() throws(StorageError) {
         former = []
         try current.close()
         checkpoint()
-        world.addTrace("STOP")
+        simulator.addTrace("STOP")
         try open(isClean: true)
         try check()
     }
 
     private func kill() throws(StorageError) {
         former = []
-        world.addTrace("KILL")
+        simulator.addTrace("KILL")
         try open(isClean: false)
         try check()
     }
 
     private func cutPower() throws(StorageError) {
-        // What the checkpoint does not know of is not promised.
+        // Only data below the checkpointed recovery point is guaranteed.
         let durable = recoveryPoint.rawValue
         former = []
-        world.addTrace("POWER CUT")
+        simulator.addTrace("POWER CUT")
         disk.cutPower()
-        try open(isClean: false, .uncertain)
+        try open(isClean: false, unsynced: .uncertain)
         let found = current.endOffset.rawValue
-        if found < durable { violate("the log ends at \(found), and \(durable) was durable") }
+        if found < durable { recordViolation("the log ends at \(found), and \(durable) was durable") }
         // Deleted records may be lost before; then the log is empty and goes on at its start.
-        if found > max(end, writtenStart) { violate("the log ends at \(found), beyond \(end)") }
+        if found > max(end, writtenStart) { recordViolation("the log ends at \(found), beyond \(end)") }
         forget(behind: found)
         start = writtenStart
-        if found == start, current.view.segments.count == 1, current.view.activeSize == 0, current.producers.producers.isEmpty {
+        if found == start, current.view.segments.count == 1, current.view.activeSize == 0,
+            current.producers.producers.isEmpty
+        {
             // All that came before is gone, and with it what was known of producers.
             transactions = []
         }
         try check()
     }
 
-    // MARK: Looking
+    // MARK: Checks
 
     func check() throws(StorageError) {
-        if current.endOffset.rawValue != end { violate("the log ends at \(current.endOffset), not at \(end)") }
-        try read(from: current.startOffset.rawValue, countMax: 1 << 20, all: true)
+        if current.endOffset.rawValue != end { recordViolation("the log ends at \(current.endOffset), not at \(end)") }
+        try read(from: current.startOffset.rawValue, maxCount: 1 << 20, all: true)
         try checkTransactions()
     }
 
     private func read() throws(StorageError) {
         guard end > start else { return }
         try read(
-            from: Int64(world.number(in: Int(start)...Int(end - 1))), countMax: world.number(in: 1...3000),
-            all: world.chance(20))
+            from: Int64(simulator.number(in: Int(start)...Int(end - 1))), maxCount: simulator.number(in: 1...3000),
+            all: simulator.chance(20))
     }
 
     /// Reads from `offset`, once or to the end, and compares.
-    private func read(from offset: Int64, countMax: Int, all: Bool) throws(StorageError) {
+    private func read(from offset: Int64, maxCount: Int, all: Bool) throws(StorageError) {
         var next = offset
         repeat {
             guard next < end else { return }
             let found: LogRead
             do {
-                found = try current.read(from: Offset(next), limit: Offset(end), countMax: countMax, wholeFirst: true)
+                found = try current.read(from: Offset(next), limit: Offset(end), maxCount: maxCount, wholeFirst: true)
             } catch .storage(let error) {
                 throw error
             } catch {
-                return violate("\(next) cannot be read, the log is \(current.startOffset) to \(current.endOffset): \(error)")
+                return recordViolation(
+                    "\(next) cannot be read, the log is \(current.startOffset) to \(current.endOffset): \(error)")
             }
             let before = next
             next = try compare(found, from: next)
-            if next == before { return violate("a read at \(next) of \(end) gives nothing") }
+            if next == before { return recordViolation("a read at \(next) of \(end) gives nothing") }
         } while all
     }
 
-    /// Holds what was read against the array; answers the offset behind it.
+    /// Compares a read with the model and returns the next offset.
     private func compare(_ found: LogRead, from offset: Int64) throws(StorageError) -> Int64 {
         guard let region = found.region, let file = region.source as? any File else {
             return wasCompacted ? end : offset
@@ -438,48 +451,52 @@ private final class LogHistory {
         let bytes = try file.storage.read(at: region.position, count: region.count)
         var next = offset
         for batch in RecordBatchSequence(bytes) {
-            if !batch.hasValidChecksum { violate("a wrong checksum at \(batch.header.baseOffset)") }
+            if !batch.hasValidChecksum { recordViolation("a wrong checksum at \(batch.header.baseOffset)") }
             let seen = batch.header.isControl ? [] : (try? batch.plainRecords()) ?? []
             for (at, record) in seen where at.rawValue >= next {
-                miss(next..<at.rawValue)
+                checkMissing(next..<at.rawValue)
                 let got = ModelRecord(
                     key: String(decoding: record.key ?? [], as: UTF8.self),
                     value: record.value.map { String(decoding: $0, as: UTF8.self) })
-                if records[at.rawValue] != got { violate("\(at) is \(got), not \(String(describing: records[at.rawValue]))") }
+                if records[at.rawValue] != got {
+                    recordViolation("\(at) is \(got), not \(String(describing: records[at.rawValue]))")
+                }
                 next = at.rawValue + 1
             }
             let behind = max(next, batch.header.nextOffset.rawValue)
-            miss(next..<behind)
+            checkMissing(next..<behind)
             next = behind
         }
         return next
     }
 
-    /// Records that were not there: only superseded ones may be.
-    private func miss(_ offsets: Range<Int64>) {
+    /// Checks that only superseded records are missing.
+    private func checkMissing(_ offsets: Range<Int64>) {
         for offset in offsets {
             guard let record = records[offset] else { continue }
             let isSuperseded = records.contains { $0.key > offset && $0.value.key == record.key }
-            if !(wasCompacted && isSuperseded) { violate("\(offset) is missing: \(record)") }
+            if !(wasCompacted && isSuperseded) { recordViolation("\(offset) is missing: \(record)") }
         }
     }
 
     private func checkTransactions() throws(StorageError) {
         guard !isCompacted, end > start else { return }
-        let lower = Int64(world.number(in: Int(start)...Int(end - 1)))
-        let upper = Int64(world.number(in: Int(lower + 1)...Int(end)))
+        let lower = Int64(simulator.number(in: Int(start)...Int(end - 1)))
+        let upper = Int64(simulator.number(in: Int(lower + 1)...Int(end)))
         let expected = transactions.filter { $0.isAborted && ($0.last ?? -1) >= lower && $0.first < upper }
             .sorted { ($0.last ?? 0) < ($1.last ?? 0) }
         let found = try current.abortedTransactions(in: Offset(lower)..<Offset(upper)).map {
             ModelTransaction(
-                producerId: $0.producerId, first: $0.firstOffset.rawValue, last: $0.lastOffset.rawValue, isAborted: true)
+                producerId: $0.producerId, first: $0.firstOffset.rawValue, last: $0.lastOffset.rawValue, isAborted: true
+            )
         }
-        if found != expected { violate("aborted in \(lower)..<\(upper): \(found), not \(expected)") }
+        if found != expected { recordViolation("aborted in \(lower)..<\(upper): \(found), not \(expected)") }
         let open = transactions.filter { $0.last == nil }.map(\.first).min()
         current.dropCommittedTransactions(below: current.endOffset)
         let unstable = current.firstUnstableOffset?.rawValue
         if unstable != open {
-            violate("the first unstable offset is \(String(describing: unstable)), not \(String(describing: open))")
+            recordViolation(
+                "the first unstable offset is \(String(describing: unstable)), not \(String(describing: open))")
         }
     }
 }

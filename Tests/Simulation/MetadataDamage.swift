@@ -1,5 +1,5 @@
-// Damage to the metadata log, one byte at a time: a node must not start on less than it knew. What was never known to be
-// durable may be cut off, and only from the end.
+// Corrupts the metadata log one byte at a time. A node must refuse to start rather than lose durable metadata; it may
+// truncate only a tail that was never known to be durable.
 
 import Basics
 import Broker
@@ -12,13 +12,12 @@ package enum MetadataDamage {
     /// How the starts went.
     package struct Outcome: Sendable {
         package var refused = 0
-        package var cut = 0
-        /// What should not have been.
+        package var truncated = 0
         package var violations: [String] = []
     }
 
-    private static let folder = "/data/__cluster_metadata-0"
-    private static let log = folder + "/00000000000000000000.log"
+    private static let directory = "/data/__cluster_metadata-0"
+    private static let log = directory + "/00000000000000000000.log"
 
     /// Changes each byte of the log of a node that was killed soon after its last acknowledged change.
     package static func log(seed: UInt64) -> Outcome {
@@ -28,7 +27,8 @@ package enum MetadataDamage {
         var outcome = Outcome()
         for position in whole.indices {
             for mask: UInt8 in [1, 0x80] {
-                let copy = Machine(World(seed: seed), VirtualInternet(World(seed: seed)), disk: machine.disk)
+                let copy = Machine(
+                    Simulator(seed: seed), internet: VirtualInternet(Simulator(seed: seed)), disk: machine.disk)
                 copy.disk[log]?[position] ^= mask
                 let damaged = copy.disk[log]
                 copy.start()
@@ -39,7 +39,7 @@ package enum MetadataDamage {
                     if !isNamed { outcome.violations.append("\(place): \(failure)") }
                     if copy.disk[log] != damaged { outcome.violations.append("\(place): refused, but changed") }
                 } else {
-                    outcome.cut += 1
+                    outcome.truncated += 1
                     if position < last || copy.disk[log] != Array(whole.prefix(last)) {
                         outcome.violations.append("\(place): started with \(copy.disk[log]?.count ?? 0) bytes")
                     }
@@ -52,14 +52,15 @@ package enum MetadataDamage {
     /// Changes each byte of the newest snapshot: an older one and the log must give the same cluster.
     package static func snapshot(seed: UInt64) -> Outcome {
         let settings = [(key: "metadata.log.max.record.bytes.between.snapshots", value: "1")]
-        let machine = machineWithTopics(seed: seed, settings)
-        let snapshots = machine.disk.files(in: folder).filter { $0.hasSuffix(".checkpoint") }
+        let machine = machineWithTopics(seed: seed, settings: settings)
+        let snapshots = machine.disk.files(in: directory).filter { $0.hasSuffix(".checkpoint") }
         guard snapshots.count > 2, let newest = snapshots.last, let whole = machine.disk[newest] else {
             return Outcome(violations: ["there are no snapshots"])
         }
         var outcome = Outcome()
         for position in whole.indices {
-            let copy = Machine(World(seed: seed), VirtualInternet(World(seed: seed)), disk: machine.disk)
+            let copy = Machine(
+                Simulator(seed: seed), internet: VirtualInternet(Simulator(seed: seed)), disk: machine.disk)
             copy.disk[newest]?[position] ^= 0x40
             copy.start()
             let topics = copy.broker?.replicaStatus.map(\.id.topic) ?? []
@@ -71,22 +72,22 @@ package enum MetadataDamage {
     }
 
     /// A node with three topics, of which the recovery point in the checkpoint covers the first; killed.
-    private static func machineWithTopics(seed: UInt64, _ settings: [(key: String, value: String)] = []) -> Machine {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        let machine = Machine(world, internet, settings)
-        let peer = Peer("admin", world, internet)
+    private static func machineWithTopics(seed: UInt64, settings: [(key: String, value: String)] = []) -> Machine {
+        let simulator = Simulator(seed: seed)
+        let internet = VirtualInternet(simulator)
+        let machine = Machine(simulator, internet: internet, settings: settings)
+        let peer = Peer("admin", simulator: simulator, internet: internet)
         machine.start()
-        _ = world.run(seconds: 10, until: { machine.isServing })
-        create("one", peer, world)
-        _ = world.run(seconds: 12, until: { false })
-        create("two", peer, world)
-        create("three", peer, world)
+        _ = simulator.run(seconds: 10, until: { machine.isServing })
+        create("one", peer: peer, simulator: simulator)
+        _ = simulator.run(seconds: 12, until: { false })
+        create("two", peer: peer, simulator: simulator)
+        create("three", peer: peer, simulator: simulator)
         machine.kill(power: true)
         return machine
     }
 
-    private static func create(_ topic: String, _ peer: Peer, _ world: World) {
+    private static func create(_ topic: String, peer: Peer, simulator: Simulator) {
         var isDone = false
         let request = CreateTopicsRequest {
             $0.topics = [
@@ -100,7 +101,7 @@ package enum MetadataDamage {
         peer.loop.enter(after: 0) {
             peer.connect { _ in peer.call(request, version: 7) { _ in isDone = true } }
         }
-        guard world.run(seconds: 10, until: { isDone }) else { preconditionFailure("no topic was made") }
+        guard simulator.run(seconds: 10, until: { isDone }) else { preconditionFailure("no topic was made") }
     }
 
     /// Where the last batch begins.

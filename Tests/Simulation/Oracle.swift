@@ -1,8 +1,8 @@
-// What must be true of a partition, whatever happened: held against everything that clients see.
+// Checks everything that clients observe against a model of one partition.
 
 import Basics
 
-/// What becomes of old records of the topic.
+/// The topic's cleanup policy.
 enum Policy {
     case keepAll
     /// The oldest may go.
@@ -29,61 +29,63 @@ enum Policy {
     }
 }
 
-/// The truth about one partition.
-final class Oracle {
+final class PartitionOracle {
     let topic: String
     let policy: Policy
-    /// Values by offset that a producer was told of.
+    /// Acknowledged values by offset.
     private(set) var acknowledged: [Int64: String] = [:]
     /// Values by offset that a consumer saw.
     private var seen: [Int64: String] = [:]
     private(set) var violations: [String] = []
-    /// The topic syncs before it acknowledges: a loss of power takes nothing that anybody was told of or read.
-    let isStrict: Bool
-    private let world: World
-    /// Takes the violations in place of this oracle.
+    /// The topic syncs before it acknowledges, so a power loss must lose nothing that was acknowledged or read.
+    let usesFsync: Bool
+    private let simulator: Simulator
+    /// If set, receives violations instead of `violations`.
     var report: ((String) -> Void)?
 
-    init(_ world: World, _ policy: Policy, isStrict: Bool, topic: String = "t") {
+    init(_ simulator: Simulator, policy: Policy, usesFsync: Bool, topic: String = "t") {
         self.topic = topic
-        self.world = world
+        self.simulator = simulator
         self.policy = policy
-        self.isStrict = isStrict
+        self.usesFsync = usesFsync
     }
 
-    func violate(_ text: String) {
+    func recordViolation(_ text: String) {
         if let report { return report("\(topic): \(text)") }
-        world.addTrace("VIOLATION \(topic): \(text)")
+        simulator.addTrace("VIOLATION \(topic): \(text)")
         violations.append("\(topic): \(text)")
     }
 
-    /// Losses of power so far: an answer on its way over one may tell of records that are lost.
+    /// The number of power losses. A response in flight during one may refer to lost records.
     private(set) var powerCuts = 0
 
-    /// A producer was told that `value` stands at `offset`.
+    /// Records that `value` was acknowledged at `offset`.
     func acknowledge(_ value: String, at offset: Int64) {
         check(value, at: offset)
         acknowledged[offset] = value
     }
 
     /// A consumer read `value` at `offset`: one offset names one value, for all observers (I9).
-    func see(_ value: String, at offset: Int64) {
+    func recordRead(_ value: String, at offset: Int64) {
         check(value, at: offset)
         seen[offset] = value
     }
 
     private func check(_ value: String, at offset: Int64) {
         for known in [acknowledged[offset], seen[offset]] {
-            if let known, known != value { violate("offset \(offset) was \(known) and is \(value)") }
+            if let known, known != value { recordViolation("offset \(offset) was \(known) and is \(value)") }
         }
     }
 
-    /// The machine lost power: what was durable must still be there, what lay behind `end` is gone.
+    /// Checks that durable records survived a power loss, and discards expectations from `end` on.
     func lostPower(durableBelow: Int64, end: Int64) {
-        if end < durableBelow { violate("the log ended at \(end) after a power cut, and \(durableBelow) was durable") }
-        if isStrict {
+        if end < durableBelow {
+            recordViolation("the log ended at \(end) after a power cut, and \(durableBelow) was durable")
+        }
+        if usesFsync {
             for offset in Set(acknowledged.keys).union(seen.keys).sorted() where offset >= end {
-                violate("offset \(offset) was synced before anybody knew of it, and is gone; the log ends at \(end)")
+                recordViolation(
+                    "offset \(offset) was synced before anybody knew of it, and is gone; the log ends at \(end)")
             }
         }
         powerCuts += 1
@@ -91,8 +93,7 @@ final class Oracle {
         seen = seen.filter { $0.key < end }
     }
 
-    /// A whole read of the partition, from `start` to `end`, its ends: every acknowledged record is there (I1, I10), but
-    /// for those that the policy lets go.
+    /// Checks that a complete read contains every acknowledged record (I1, I10) that the cleanup policy must keep.
     func final(_ records: [(offset: Int64, value: String)], from start: Int64, to end: Int64) {
         var found: [Int64: String] = [:]
         var lastOfKey: [String: Int64] = [:]
@@ -105,9 +106,9 @@ final class Oracle {
             let isSuperseded = policy.key(of: value).map { lastOfKey[$0] ?? -1 > offset } ?? false
             let isExpired = policy == .delete && offset < start
             if offset < end, isSuperseded || isExpired { continue }
-            violate("\(value) at \(offset) was acknowledged and is gone; the log goes from \(start) to \(end)")
+            recordViolation("\(value) at \(offset) was acknowledged and is gone; the log goes from \(start) to \(end)")
         }
         guard policy != .compact else { return }
-        for offset in start..<end where found[offset] == nil { violate("nothing at \(offset)") }
+        for offset in start..<end where found[offset] == nil { recordViolation("nothing at \(offset)") }
     }
 }

@@ -1,11 +1,11 @@
-// A client of the simulated world: one loop, one connection at a time, requests by version, answers in order.
+// A minimal simulated Kafka client with one loop and one connection at a time. The caller chooses request versions.
 
 import Basics
 import Bytes
 import Environment
 import WireProtocol
 
-/// Sends requests and hands out answers; a broken connection fails all that wait.
+/// Matches responses to requests in order. A broken connection fails all pending requests.
 final class Peer: TransportHandler {
     private let network: VirtualNetwork
     private let address: SocketAddress
@@ -16,15 +16,20 @@ final class Peer: TransportHandler {
     private var nextCorrelation: Int32 = 1
     private var waitingForConnection: [(Bool) -> Void] = []
 
-    convenience init(_ name: String, _ world: World, _ internet: VirtualInternet, to address: SocketAddress = Machine.address) {
-        self.init(VirtualLoop(index: 0, world: world, life: ProcessLifetime(name)), internet, to: address)
+    convenience init(
+        _ name: String, simulator: Simulator, internet: VirtualInternet, to address: SocketAddress = Machine.address
+    ) {
+        self.init(
+            VirtualLoop(index: 0, simulator: simulator, lifetime: ProcessLifetime(name)), internet: internet,
+            to: address)
     }
 
     /// A connection of a process that has others, too.
-    init(_ loop: VirtualLoop, _ internet: VirtualInternet, to address: SocketAddress) {
-        (self.loop, self.address) = (loop, address)
-        network = VirtualNetwork(internet: internet, loops: [loop], life: loop.life)
-        assembler = FrameAssembler(lengthMax: 64 << 20, buffers: loop.buffers)
+    init(_ loop: VirtualLoop, internet: VirtualInternet, to address: SocketAddress) {
+        self.loop = loop
+        self.address = address
+        network = VirtualNetwork(internet: internet, loops: [loop], lifetime: loop.lifetime)
+        assembler = FrameAssembler(maxLength: 64 << 20, buffers: loop.buffers)
     }
 
     var isConnected: Bool { transport != nil }
@@ -34,13 +39,13 @@ final class Peer: TransportHandler {
         network.connect(address, on: loop) { result in
             guard case .success(let transport) = result else { return completion(false) }
             self.transport = transport
-            self.assembler = FrameAssembler(lengthMax: 64 << 20, buffers: self.loop.buffers)
+            self.assembler = FrameAssembler(maxLength: 64 << 20, buffers: self.loop.buffers)
             transport.start(self)
             completion(true)
         }
     }
 
-    /// Connects unless that was done; requests wait for it in their order.
+    /// Connects if necessary. Completions run in call order.
     func whenConnected(_ completion: @escaping (Bool) -> Void) {
         guard transport == nil else { return completion(true) }
         waitingForConnection.append(completion)
@@ -52,12 +57,12 @@ final class Peer: TransportHandler {
         }
     }
 
-    /// Gives the connection up; all that wait get no answer.
+    /// Closes the connection. Pending requests complete with nil.
     func close() { transport?.close() }
 
-    /// Sends `request`; `completion` gets the answer, or nil when the connection broke before.
+    /// Sends `request`. `completion` gets the response, or nil if the connection breaks first.
     func call<Request: RequestMessage>(
-        _ request: Request, version: Int16, _ completion: @escaping (Request.Response?) -> Void
+        _ request: Request, version: Int16, completion: @escaping (Request.Response?) -> Void
     ) {
         guard let transport else { return completion(nil) }
         let correlation = nextCorrelation

@@ -1,4 +1,4 @@
-// Controllers and brokers that are processes of their own, and clients that ask a broker.
+// A simulated cluster with dedicated controllers, and helpers for sending requests to its brokers.
 
 import Basics
 import Broker
@@ -6,9 +6,9 @@ import ClusterImage
 import Environment
 import WireProtocol
 
-/// A cluster in a world. The controllers are `n1`, `n2` and so on, the brokers `n11`, `n12` and so on.
+/// The controllers are named `n1`, `n2`, ..., and the brokers `n11`, `n12`, ...
 final class SeparateNodes {
-    let world: World
+    let simulator: Simulator
     let internet: VirtualInternet
     let controllers: [Machine]
     let brokers: [Machine]
@@ -17,10 +17,14 @@ final class SeparateNodes {
     typealias Settings = [(key: String, value: String)]
 
     /// `common`: settings of all nodes. `brokers` has the settings of each broker.
-    init(seed: UInt64, controllers count: Int, _ common: Settings = [], controllerSettings: Settings = [], brokers: [Settings]) {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        (self.world, self.internet) = (world, internet)
+    init(
+        seed: UInt64, controllers count: Int, common: Settings = [], controllerSettings: Settings = [],
+        brokers: [Settings]
+    ) {
+        let simulator = Simulator(seed: seed)
+        let internet = VirtualInternet(simulator)
+        self.simulator = simulator
+        self.internet = internet
         let voters = (1...count).map { "\($0)@n\($0):9093" }.joined(separator: ",")
         let common =
             [
@@ -29,9 +33,9 @@ final class SeparateNodes {
             ] + common
         func machine(_ id: Int, _ role: String, _ listener: String, _ own: Settings) -> Machine {
             let given = [("node.id", "\(id)"), ("process.roles", role), ("listeners", listener)]
-            let machine = Machine(world, internet, common + given + own, name: "n\(id)")
+            let machine = Machine(simulator, internet: internet, settings: common + given + own, name: "n\(id)")
             // No two machines have the same monotonic clock.
-            machine.uptime = Int64(world.number(in: 0...1_000_000)) * 1_000_000_000
+            machine.uptime = Int64(simulator.number(in: 0...1_000_000)) * 1_000_000_000
             return machine
         }
         controllers = (1...count).map { machine($0, "controller", "CONTROLLER://n\($0):9093", controllerSettings) }
@@ -40,10 +44,10 @@ final class SeparateNodes {
 
     func begin() -> Bool {
         for machine in controllers + brokers { machine.start() }
-        return world.run(seconds: 60) { self.brokers.allSatisfy(\.hasStarted) }
+        return simulator.run(seconds: 60) { self.brokers.allSatisfy(\.hasStarted) }
     }
 
-    func wait(seconds: Int64) { _ = world.run(seconds: seconds) { false } }
+    func wait(seconds: Int64) { _ = simulator.run(seconds: seconds) { false } }
 
     /// The metadata that the first broker has.
     var image: ClusterImage? { brokers[0].broker?.image }
@@ -59,21 +63,28 @@ final class SeparateNodes {
     /// Sends a request over a connection of its own, which is returned.
     @discardableResult
     func send<Request: RequestMessage>(
-        _ request: Request, version: Int16, to broker: Machine, _ completion: @escaping (Request.Response) -> Void = { _ in }
+        _ request: Request, version: Int16, to broker: Machine,
+        completion: @escaping (Request.Response) -> Void = { _ in }
     ) -> Peer {
-        let peer = Peer("user \(peers.count)", world, internet, to: SocketAddress(host: broker.name, port: 9092))
+        let peer = Peer(
+            "user \(peers.count)", simulator: simulator, internet: internet,
+            to: SocketAddress(host: broker.name, port: 9092))
         peers.append(peer)
         peer.loop.enter(after: 0) {
-            peer.connect { _ in peer.call(request, version: version) { response in if let response { completion(response) } } }
+            peer.connect { _ in
+                peer.call(request, version: version) { response in if let response { completion(response) } }
+            }
         }
         return peer
     }
 
     /// Returns the response to a request; nil if there is none within a minute.
-    func ask<Request: RequestMessage>(_ request: Request, version: Int16, of broker: Machine) -> Request.Response? {
-        var answer: Request.Response?
-        send(request, version: version, to: broker) { answer = $0 }
-        _ = world.run(seconds: 60) { answer != nil }
-        return answer
+    func sendRequest<Request: RequestMessage>(_ request: Request, version: Int16, of broker: Machine) -> Request
+        .Response?
+    {
+        var response: Request.Response?
+        send(request, version: version, to: broker) { response = $0 }
+        _ = simulator.run(seconds: 60) { response != nil }
+        return response
     }
 }

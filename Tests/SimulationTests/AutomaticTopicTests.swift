@@ -1,10 +1,10 @@
-// What topics look like that a broker makes by itself.
+// Tests the settings of auto-created topics.
 
 import Simulation
 import Testing
 
 @Suite struct AutomaticTopicTests {
-    @Test func `the file of the broker counts, and what it leaves out comes from the controller`() {
+    @Test func `the broker's configuration applies, with the controller's as a fallback`() {
         #expect(AutomaticTopics.shape([("num.partitions", "3"), ("default.replication.factor", "2")]) == [3, 2])
         #expect(AutomaticTopics.shape([("default.replication.factor", "2")]) == [4, 2])
         #expect(AutomaticTopics.shape([]) == [4, 1])

@@ -1,14 +1,14 @@
-// What must be true of groups in worlds that are made for one thing.
+// Scripted simulations of offset and producer expiry when the wall clock jumps.
 
 import Simulation
 import Testing
 
-@Suite struct GroupWorldTests {
-    @Test func `offsets stay though the wall clock is decades ahead for some seconds`() {
+@Suite struct ClockJumpTests {
+    @Test func `offsets survive a brief wall clock jump of decades`() {
         for (step, offset) in GroupClock.committed() { #expect(offset == 7, "\(step)") }
     }
 
-    @Test func `an idle producer is known though the wall clock is decades ahead for some seconds`() {
+    @Test func `an idle producer survives a brief wall clock jump of decades`() {
         #expect(GroupClock.repeated() == [0, 0])
     }
 }

@@ -4,9 +4,10 @@ import Simulation
 import Testing
 
 @Suite struct LingerTests {
-    @Test func `a stream shares batches, waits no longer than it may, and outlives the leaders of its queues`() {
-        let (without, with) = (AmqpStream.run(perSecond: 10_000, lingerMs: 0), AmqpStream.run(perSecond: 10_000, lingerMs: 40))
-        let disturbed = AmqpStream.run(perSecond: 10_000, lingerMs: 40, hasDeath: true)
+    @Test func `publishes share batches, respect the linger limit and survive leader failures`() {
+        let without = AmqpStream.run(perSecond: 10_000, lingerMs: 0)
+        let with = AmqpStream.run(perSecond: 10_000, lingerMs: 40)
+        let disturbed = AmqpStream.run(perSecond: 10_000, lingerMs: 40, killsBroker: true)
         for outcome in [without, with, disturbed] {
             #expect(outcome.sentCount >= 10_000 && outcome.confirmedCount == outcome.sentCount)
             #expect(outcome.isInOrder)

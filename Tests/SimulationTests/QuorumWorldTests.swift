@@ -1,19 +1,21 @@
-// Worlds of one to seven replicas with every fault that they must bear; each is healed in the end, and must then
-// find a leader and commit again.
+// Simulates quorums of one to seven replicas under every fault they must tolerate. After the faults stop, the quorum
+// must elect a leader and commit again.
 
 import Basics
 import Simulation
 import Testing
 
-@Suite struct QuorumWorldTests {
-    private static func faults(_ body: (inout QuorumWorld.Faults) -> Void) -> QuorumWorld.Faults {
-        var faults = QuorumWorld.Faults()
+@Suite struct QuorumScenarioTests {
+    private static func faults(_ body: (inout QuorumScenario.Faults) -> Void) -> QuorumScenario.Faults {
+        var faults = QuorumScenario.Faults()
         body(&faults)
         return faults
     }
 
-    private static func run(_ seed: UInt64, _ faults: QuorumWorld.Faults, voters: Int, observers: Int) -> QuorumWorld {
-        var world = QuorumWorld(seed: seed, voters: voters, observers: observers, faults: faults)
+    private static func run(_ seed: UInt64, _ faults: QuorumScenario.Faults, voters: Int, observers: Int)
+        -> QuorumScenario
+    {
+        var world = QuorumScenario(seed: seed, voters: voters, observers: observers, faults: faults)
         for _ in 0..<10 {
             world.run(for: .seconds(3))
             world.checkMatching()
@@ -31,36 +33,42 @@ import Testing
     }
 
     @Test func `a lone voter leads at once and commits`() {
-        var world = QuorumWorld(seed: 1, voters: 1, observers: 0, faults: QuorumWorld.Faults())
+        var world = QuorumScenario(seed: 1, voters: 1, observers: 0, faults: QuorumScenario.Faults())
         world.run(for: .milliseconds(100))
         #expect(world.elections == 1 && world.committedCount > 0)
     }
 
     @Test(arguments: TestLevel.seeds(standard: 3, release: 25))
-    func `kills that lose what was not synced lose nothing that was committed`(seed: UInt64) {
+    func `losing unsynced writes loses no committed records`(seed: UInt64) {
         _ = Self.run(seed, Self.faults { $0.kills = true }, voters: Int(seed % 7) + 1, observers: Int(seed % 2))
     }
 
     @Test(arguments: TestLevel.seeds(standard: 3, release: 25, from: 26))
-    func `loss, duplicates and partitions make no second leader of an epoch`(seed: UInt64) {
+    func `network faults never produce two leaders in one epoch`(seed: UInt64) {
         let faults = Self.faults {
             $0.lossPercent = 5
             $0.duplicatePercent = 10
-            $0.delayMax = .milliseconds(300)
+            $0.maxDelay = .milliseconds(300)
             $0.partitions = true
         }
         _ = Self.run(seed, faults, voters: Int(seed % 6) + 2, observers: Int(seed % 3))
     }
 
-    @Test func `everything at once, with snapshots and changes of the voters`() {
-        var (elections, changes, installs, truncations) = (0, 0, 0, 0)
+    @Test func `survives all faults combined with snapshots and voter changes`() {
+        var elections = 0
+        var changes = 0
+        var installs = 0
+        var truncations = 0
         for seed in TestLevel.seeds(standard: 5, release: 60) {
             let faults = Self.faults {
                 $0.lossPercent = 3
                 $0.duplicatePercent = 5
-                $0.delayMax = .milliseconds(100)
-                $0.syncMax = .milliseconds(100)
-                ($0.kills, $0.partitions, $0.changes, $0.snapshots) = (true, true, true, true)
+                $0.maxDelay = .milliseconds(100)
+                $0.maxSync = .milliseconds(100)
+                $0.kills = true
+                $0.partitions = true
+                $0.changes = true
+                $0.snapshots = true
             }
             let world = Self.run(seed, faults, voters: Int(seed % 5) + 1, observers: 2)
             elections += world.elections

@@ -1,4 +1,4 @@
-// How many publishes a connection of AMQP reads before they are stored, see `AmqpReadAhead`.
+// Tests how far an AMQP connection reads ahead of stored publishes. See `AmqpReadAhead`.
 
 import Simulation
 import Testing
@@ -7,7 +7,7 @@ import Testing
     @Test func `a connection reads 448 KiB ahead for one queue, and 1 MiB while its publishes go to several`() {
         let counts = AmqpReadAhead.readCounts(queueCounts: [1, 2, 1])
         #expect(counts.count == 3)
-        // A message counts for some more bytes than its frames have.
+        // A message is charged slightly more bytes than its frames contain.
         for (count, limit) in zip(counts, [448 << 10, 1 << 20, 448 << 10]) {
             #expect(count > limit * 19 / 20 && count <= limit, "\(counts)")
         }

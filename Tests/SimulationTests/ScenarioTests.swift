@@ -18,7 +18,8 @@ import Testing
 
     @Test(arguments: Scenario.all.map(\.name)) func `a scenario violates no invariant`(name: String) throws {
         let scenario = try Self.scenario(name)
-        Self.expectNoViolations(scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, release: scenario.releaseSeeds))
+        Self.expectNoViolations(
+            scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, release: scenario.releaseSeeds))
     }
 
     @Test func `a kill or power loss at any disk operation loses nothing that was promised`() throws {
@@ -32,10 +33,12 @@ import Testing
     @Test(arguments: TestLevel.seeds(standard: 1, release: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40
-        #expect(seeds.contains { ShareGroupWorld.runCountingResets(seed: $0).1 > 0 })
+        #expect(seeds.contains { ShareGroupScenario.runCountingResets(seed: $0).1 > 0 })
     }
 
-    @Test(arguments: ["shares", "share-groups", "streams"]) func `a seed gives the same trace twice`(name: String) throws {
+    @Test(arguments: ["shares", "share-groups", "streams"]) func `a seed gives the same trace twice`(name: String)
+        throws
+    {
         let scenario = try Self.scenario(name)
         #expect(scenario.run(7).traceHash == scenario.run(7).traceHash)
     }
@@ -43,14 +46,15 @@ import Testing
     /// A scenario, its seed count at the release level, and events that must appear in the traces of those seeds.
     private static let tracedScenarios: [(String, Int, [String])] = [
         ("kills", 100, ["POWER CUT", "KILL", "acknowledged"]), ("disk", 100, ["acknowledged"]),
-        ("sweep", 100, ["POWER CUT"]), ("commits", 100, ["KILL"]), ("groups", 100, ["CRASH", "RESET", "stands still", "lost"]),
+        ("sweep", 100, ["POWER CUT"]), ("commits", 100, ["KILL"]),
+        ("groups", 100, ["CRASH", "RESET", "stands still", "lost"]),
         ("replicas", 100, ["POWER CUT", "acknowledged"]), ("raft", 100, ["KILL"]), ("cluster", 3, ["acknowledged"]),
         ("controller", 8, ["stand still", "KILL", "SLOW"]), ("deaths", 10, ["KILL", "cut of", "stall of"]),
         ("transactions", 4, ["committed x", "aborted x", "older protocol", "has copied"]),
     ]
 
-    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary. The standard level
-    /// leaves out the two scenarios with whole clusters, which take the most time.
+    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary. The
+    /// standard level leaves out the two scenarios with whole clusters, which take the most time.
     @Test(arguments: tracedScenarios.filter { TestLevel.isRelease || !["cluster", "transactions"].contains($0.0) })
     func `two processes print identical traces`(name: String, releaseSeeds: Int, events: [String]) throws {
         let seeds = TestLevel.isRelease ? releaseSeeds : 1

@@ -1,14 +1,14 @@
-// When a broker stores the acknowledgements of AMQP, see `AmqpAcknowledgements`.
+// Tests when a broker flushes AMQP acknowledgements. See `AmqpAcknowledgements`.
 
 import Simulation
 import Testing
 
-@Suite struct StoreRoundTests {
+@Suite struct AckFlushTests {
     @Test(arguments: zip([2, 20, 60], [Int64(20), 80, 200]))
-    func `acknowledgements are stored together, after 4 ms for each queue but within 20 to 200 ms`(queueCount: Int, wait: Int64)
+    func `acks are flushed together after 4 ms per queue, clamped to 20 to 200 ms`(queueCount: Int, wait: Int64)
         throws
     {
-        let waits = try #require(AmqpAcknowledgements.waits(queueCount: queueCount))
+        let waits = try #require(AmqpAcknowledgements.persistDelays(queueCount: queueCount))
         #expect(waits.first >= wait && waits.last < wait + 10, "\(waits)")
     }
 }

@@ -1,5 +1,6 @@
-// Text of users in formats of others: Prometheus, CSV, JSON, HTML, log lines, shells. Swift compares whole characters, and takes a
-// quotation mark with an accent behind it for another one than the mark. So escapes look at scalars or bytes.
+// Text of users in formats of others: Prometheus, CSV, JSON, HTML, log lines, shells. Swift compares whole characters,
+// and takes a quotation mark with an accent behind it for another one than the mark. So escapes look at scalars or
+// bytes.
 
 import Foundation
 import Testing
@@ -12,7 +13,9 @@ import Testing
     @Test func `escapes look at scalars or bytes, never at characters`() throws {
         let replacement = try NSRegularExpression(pattern: #"\.replacing\((\#(Self.sign)|\#(Self.lineEnd)), with:"#)
         let comparison = try NSRegularExpression(
-            pattern: #"(\$0 [!=]= |(?<!joined\()separator: |firstIndex\(of: |contains\(|components\(separatedBy: )\#(Self.sign)"#)
+            pattern:
+                #"(\$0 [!=]= |(?<!joined\()separator: |firstIndex\(of: |contains\(|components\(separatedBy: )\#(Self.sign)"#
+        )
         for file in Tree.swift("Sources") {
             for (index, line) in file.lines.enumerated() where !Self.isAllowed(file.path) {
                 let range = NSRange(line.startIndex..., in: line)

@@ -44,7 +44,8 @@ import Testing
         for file in Tree.swift("Sources") where !["WireCore", "Bytes"].contains(file.room) {
             for declaration in Self.declarations(of: file) where !Self.called.contains(declaration.name) {
                 #expect(
-                    uses[Substring(declaration.name)] != 1, "\(declaration.place) declares \(declaration.name), which nothing uses"
+                    uses[Substring(declaration.name)] != 1,
+                    "\(declaration.place) declares \(declaration.name), which nothing uses"
                 )
             }
         }

@@ -28,16 +28,17 @@ enum Tree {
     static let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .deletingLastPathComponent()
 
-    /// Files under `folder` with one of the extensions, sorted by path.
-    static func files(_ folder: String, _ extensions: Set<String>) -> [SourceFile] {
-        let base = root.appendingPathComponent(folder)
+    /// Files under `directory` with one of the extensions, sorted by path.
+    static func files(_ directory: String, _ extensions: Set<String>) -> [SourceFile] {
+        let base = root.appendingPathComponent(directory)
         guard let walker = FileManager.default.enumerator(atPath: base.path) else { return [] }
         var found: [SourceFile] = []
         for case let path as String in walker where extensions.contains((path as NSString).pathExtension) {
-            guard !path.contains(".build/"), let text = try? String(contentsOf: base.appendingPathComponent(path), encoding: .utf8)
+            guard !path.contains(".build/"),
+                let text = try? String(contentsOf: base.appendingPathComponent(path), encoding: .utf8)
             else { continue }
             let lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-            found.append(SourceFile(path: folder + "/" + path, lines: lines))
+            found.append(SourceFile(path: directory + "/" + path, lines: lines))
         }
         return found.sorted { $0.path < $1.path }
     }
@@ -48,5 +49,5 @@ enum Tree {
         return text.split(separator: "\n").map(String.init)
     }
 
-    static func swift(_ folder: String) -> [SourceFile] { files(folder, ["swift"]) }
+    static func swift(_ directory: String) -> [SourceFile] { files(directory, ["swift"]) }
 }

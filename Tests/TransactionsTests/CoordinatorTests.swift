@@ -7,7 +7,7 @@ import WireProtocol
 @Suite struct CoordinatorTests {
     @Test func `in the older protocol a producer keeps its epoch over its transactions`() {
         var harness = Harness()
-        let producer = harness.begin().identity
+        let producer = harness.initProducerId().identity
         #expect(producer.epoch == 0)
         for commits in [true, false, true] {
             #expect(harness.add([0, 1], producer) == ErrorCode.none)
@@ -22,24 +22,24 @@ import WireProtocol
 
     @Test func `in the newer protocol each transaction has an epoch of its own`() {
         var harness = Harness()
-        var producer = harness.begin().identity
+        var producer = harness.initProducerId().identity
         for round in 1...3 {
             #expect(harness.add([0], producer, version: 2) == ErrorCode.none)
             let response = harness.end(producer, commits: true, isNew: true)
             #expect(response.identity == ProducerIdentity(id: producer.id, epoch: Int16(round)))
             harness.performEffects()
-            // The response was lost: the same request has the same answer.
+            // A retry after a lost response gets the same response.
             #expect(harness.end(producer, commits: true, isNew: true) == response)
             producer = response.identity
         }
     }
 
-    @Test func `the last epoch ends with a new producer id, in both protocols`() {
+    @Test func `epoch exhaustion allocates a new producer ID in both protocols`() {
         for isNew in [false, true] {
             var harness = Harness()
-            var producer = harness.begin().identity
+            var producer = harness.initProducerId().identity
             let first = producer.id
-            while producer.epoch < Transaction.epochMax { producer = harness.begin(as: producer).identity }
+            while producer.epoch < Transaction.maxEpoch { producer = harness.initProducerId(as: producer).identity }
             #expect(producer == ProducerIdentity(id: first, epoch: .max - 1))
             #expect(harness.add([0], producer, version: isNew ? 2 : 0) == ErrorCode.none)
             let response = harness.end(producer, commits: true, isNew: isNew)
@@ -49,9 +49,9 @@ import WireProtocol
                 #expect(response.producerId != first && response.producerEpoch == 0)
                 #expect(harness.end(producer, commits: true, isNew: true) == response)
             } else {
-                let next = harness.begin(as: producer)
+                let next = harness.initProducerId(as: producer)
                 #expect(next.producerId != first && next.producerEpoch == 0)
-                #expect(harness.begin(as: producer) == next)
+                #expect(harness.initProducerId(as: producer) == next)
             }
         }
     }
@@ -59,31 +59,33 @@ import WireProtocol
     @Test func `a new process aborts the transaction of the old one, and fences it`() {
         for version: Int16 in [0, 2] {
             var harness = Harness(version: version)
-            let old = harness.begin().identity
+            let old = harness.initProducerId().identity
             #expect(harness.add([0], old) == ErrorCode.none)
-            #expect(harness.begin().errorCode == .concurrentTransactions)
-            #expect(harness.transactions["t"]?.state == .prepareAbort && harness.transactions["t"]?.epoch == old.epoch + 1)
+            #expect(harness.initProducerId().errorCode == .concurrentTransactions)
+            #expect(
+                harness.transactions["t"]?.state == .prepareAbort && harness.transactions["t"]?.epoch == old.epoch + 1)
             harness.performEffects()
-            #expect(harness.begin().identity == ProducerIdentity(id: old.id, epoch: old.epoch + 2))
+            #expect(harness.initProducerId().identity == ProducerIdentity(id: old.id, epoch: old.epoch + 2))
             #expect(harness.add([0], old) == .producerFenced)
             #expect(harness.end(old, commits: true, isNew: false).errorCode == .producerFenced)
         }
     }
 
-    @Test func `an older process that asks for its next epoch leaves the transaction of its successor open`() {
+    @Test func `an epoch bump by a fenced producer leaves its successor's transaction open`() {
         var harness = Harness()
-        let old = harness.begin().identity
-        let new = harness.begin().identity
+        let old = harness.initProducerId().identity
+        let new = harness.initProducerId().identity
         #expect(harness.add([0], new) == ErrorCode.none)
-        #expect(harness.begin(as: old).errorCode == .producerFenced)
+        #expect(harness.initProducerId(as: old).errorCode == .producerFenced)
         #expect(harness.transactions["t"]?.state == .ongoing)
-        #expect(harness.begin(as: new).errorCode == .concurrentTransactions, "its own transaction it may end so")
+        #expect(
+            harness.initProducerId(as: new).errorCode == .concurrentTransactions, "its own transaction it may end so")
     }
 
-    @Test func `while the markers are written, another end is to be asked for again`() {
+    @Test func `EndTxn gets a retriable error while markers are being written`() {
         for isNew in [false, true] {
             var harness = Harness()
-            let producer = harness.begin().identity
+            let producer = harness.initProducerId().identity
             #expect(harness.add([0], producer, version: isNew ? 2 : 0) == ErrorCode.none)
             let response = harness.end(producer, commits: true, isNew: isNew)
             let next = isNew ? response.identity : producer
@@ -94,11 +96,11 @@ import WireProtocol
         }
     }
 
-    @Test func `a commit that meets an abort by the coordinator is fenced, as soon as the markers are written`() {
+    @Test func `a commit racing with a coordinator abort is fenced once markers are written`() {
         var harness = Harness()
-        let old = harness.begin().identity
+        let old = harness.initProducerId().identity
         #expect(harness.add([0], old, version: 2) == ErrorCode.none)
-        #expect(harness.begin().errorCode == .concurrentTransactions)
+        #expect(harness.initProducerId().errorCode == .concurrentTransactions)
         #expect(harness.end(old, commits: true, isNew: true).errorCode == .concurrentTransactions)
         harness.performEffects()
         #expect(harness.end(old, commits: true, isNew: true).errorCode == .producerFenced)
@@ -106,7 +108,7 @@ import WireProtocol
 
     @Test func `a repeated commit of the older protocol is confirmed by the log`() {
         var harness = Harness()
-        let producer = harness.begin().identity
+        let producer = harness.initProducerId().identity
         #expect(harness.add([0], producer) == ErrorCode.none)
         _ = harness.end(producer, commits: true, isNew: false)
         harness.performEffects()
@@ -117,7 +119,7 @@ import WireProtocol
 
     @Test func `the next transaction waits shortly for the markers of the last one`() {
         var harness = Harness()
-        let producer = harness.begin().identity
+        let producer = harness.initProducerId().identity
         #expect(harness.add([0], producer) == ErrorCode.none)
         _ = harness.end(producer, commits: true, isNew: false)
         #expect(harness.add([1], producer) == nil)
@@ -126,9 +128,10 @@ import WireProtocol
         #expect(harness.transactions["t"]?.partitions == [TopicPartition("topic", 1)])
         _ = harness.end(producer, commits: true, isNew: false)
         #expect(harness.add([2], producer) == nil)
-        harness.wait(100)
+        harness.advanceClock(100)
         #expect(harness.transactions["t"]?.state == .prepareCommit)
-        guard harness.replies.max(by: { $0.key < $1.key })?.value.content as? ErrorCode == .concurrentTransactions else {
+        guard harness.replies.max(by: { $0.key < $1.key })?.value.content as? ErrorCode == .concurrentTransactions
+        else {
             Issue.record("no answer")
             return
         }
@@ -136,30 +139,30 @@ import WireProtocol
 
     @Test func `an overdue transaction is aborted, and its producer fenced`() {
         var harness = Harness()
-        let producer = harness.begin(timeout: 5000).identity
+        let producer = harness.initProducerId(timeout: 5000).identity
         #expect(harness.add([0], producer) == ErrorCode.none)
-        harness.wait(4000)
-        // A later partition does not give it more time.
+        harness.advanceClock(4000)
+        // Adding a partition does not extend the timeout.
         #expect(harness.add([1], producer) == ErrorCode.none)
         #expect(harness.effects.isEmpty)
-        harness.wait(1000)
+        harness.advanceClock(1000)
         harness.performEffects()
         #expect(harness.transactions["t"]?.state == .completeAbort)
         #expect(harness.end(producer, commits: true, isNew: false).errorCode == .producerFenced)
         #expect(harness.end(producer, commits: true, isNew: true).errorCode == .producerFenced)
     }
 
-    @Test func `requests that fit no state are refused as by Kafka`() {
+    @Test func `invalid requests get the same errors as in Kafka`() {
         var harness = Harness()
-        #expect(harness.begin("").errorCode == .invalidRequest)
-        #expect(harness.begin(timeout: 0).errorCode == .invalidTransactionTimeout)
-        #expect(harness.begin(timeout: 900_001).errorCode == .invalidTransactionTimeout)
+        #expect(harness.initProducerId("").errorCode == .invalidRequest)
+        #expect(harness.initProducerId(timeout: 0).errorCode == .invalidTransactionTimeout)
+        #expect(harness.initProducerId(timeout: 900_001).errorCode == .invalidTransactionTimeout)
         let nobody = ProducerIdentity(id: 1, epoch: 0)
         #expect(harness.add([0], nobody) == .invalidProducerIdMapping)
         #expect(harness.end(nobody, commits: true, isNew: true).errorCode == .invalidProducerIdMapping)
-        let producer = harness.begin().identity
+        let producer = harness.initProducerId().identity
         #expect(harness.add([0], ProducerIdentity(id: producer.id, epoch: 3)) == .producerFenced)
-        #expect(harness.begin(as: ProducerIdentity(id: producer.id, epoch: 3)).errorCode == .producerFenced)
+        #expect(harness.initProducerId(as: ProducerIdentity(id: producer.id, epoch: 3)).errorCode == .producerFenced)
         // Without a transaction there is nothing to end; the newer protocol takes the next epoch instead.
         #expect(harness.end(producer, commits: true, isNew: false).errorCode == .invalidTxnState)
         #expect(harness.end(producer, commits: false, isNew: false).errorCode == .invalidTxnState)
@@ -167,40 +170,40 @@ import WireProtocol
         #expect(harness.end(producer, commits: false, isNew: true).producerEpoch == 1)
     }
 
-    @Test func `an id without a transaction for long is forgotten`() {
+    @Test func `an idle transactional ID expires`() {
         var harness = Harness()
-        let producer = harness.begin().identity
-        let open = harness.begin("open", timeout: 900_000).identity
-        harness.wait(7 * 24 * 3_600_000 - 1000)
+        let producer = harness.initProducerId().identity
+        let open = harness.initProducerId("open", timeout: 900_000).identity
+        harness.advanceClock(7 * 24 * 3_600_000 - 1000)
         #expect(harness.add([0], open, to: "open") == ErrorCode.none)
-        harness.wait(3_600_000)
+        harness.advanceClock(3_600_000)
         #expect(harness.transactions["t"] == nil)
         #expect(harness.transactions["open"] != nil)
         #expect(harness.add([0], producer) == .invalidProducerIdMapping)
     }
 
-    @Test func `a producer that asked for its next epoch may ask the successor of its coordinator again`() {
+    @Test func `an epoch bump can be retried after coordinator failover`() {
         var harness = Harness()
-        let producer = harness.begin().identity
-        let next = harness.begin(as: producer)
+        let producer = harness.initProducerId().identity
+        let next = harness.initProducerId(as: producer)
         #expect(next.errorCode == .none && next.producerEpoch == producer.epoch + 1)
         var successor = Harness()
-        successor.take(harness.records)
-        #expect(successor.begin(as: producer) == next)
+        successor.failOver(harness.records)
+        #expect(successor.initProducerId(as: producer) == next)
         // Now a new process has the id.
-        #expect(successor.begin().errorCode == .none)
+        #expect(successor.initProducerId().errorCode == .none)
         var last = Harness()
-        last.take(harness.records + successor.records)
-        #expect(last.begin(as: next.identity).errorCode == .producerFenced)
+        last.failOver(harness.records + successor.records)
+        #expect(last.initProducerId(as: next.identity).errorCode == .producerFenced)
     }
 
-    @Test func `a successor goes on where the log ends`() {
+    @Test func `a new coordinator resumes from the log`() {
         var harness = Harness()
-        let producer = harness.begin().identity
+        let producer = harness.initProducerId().identity
         #expect(harness.add([0, 5], producer) == ErrorCode.none)
         _ = harness.end(producer, commits: true, isNew: false)
         var next = Harness()
-        next.take(harness.records)
+        next.failOver(harness.records)
         #expect(
             next.transactions
                 == harness.transactions.mapValues { known in

@@ -7,13 +7,13 @@ import WireProtocol
 
 /// A coordinator whose log commits each decision at once, unless told otherwise.
 struct Harness {
-    var runtime = PartitionCoordinator(TransactionCoordinator(TransactionSettings()), batchBytesMax: 1 << 20)
+    var runtime = PartitionCoordinator(TransactionCoordinator(TransactionSettings()), maxBatchBytes: 1 << 20)
     var now: Int64 = 1_000_000
     private var lastToken: UInt64 = 0
     private var lastId: Int64 = 100
     private var lastBatch: UInt64 = 0
     private(set) var effects: [TransactionEffect] = []
-    /// What the log has.
+    /// The records written to the log.
     private(set) var records: [TransactionRecord] = []
     private(set) var replies: [RequestNumber: AddressedReply] = [:]
 
@@ -26,10 +26,13 @@ struct Harness {
     var transactions: [String: Transaction] { runtime.core.transactions }
 
     /// Lets the coordinator decide, and writes its records. Nil while the request waits.
-    mutating func decide<Reply>(_ body: (inout TransactionCoordinator, ReplyToken<Reply>, Moment) -> TransactionResult) -> Reply? {
+    mutating func decide<Reply>(_ body: (inout TransactionCoordinator, ReplyToken<Reply>, Moment) -> TransactionResult)
+        -> Reply?
+    {
         lastToken += 1
-        let (request, moment) = (RequestNumber(lastToken), moment)
-        keep(runtime.request(request, moment) { body(&$0, ReplyToken(request), moment) })
+        let request = RequestNumber(lastToken)
+        let moment = moment
+        keep(runtime.request(request, moment: moment) { body(&$0, ReplyToken(request), moment) })
         commit()
         return replies[request]?.value()
     }
@@ -50,7 +53,9 @@ struct Harness {
     mutating func commit() {
         for batch in runtime.takeBatches() {
             for record in batch.records {
-                if let record = try? TransactionRecord(key: .init(record.key ?? []), value: record.value.map { .init($0) }) {
+                if let record = try? TransactionRecord(
+                    key: .init(record.key ?? []), value: record.value.map { .init($0) })
+                {
                     records.append(record)
                 }
             }
@@ -65,7 +70,7 @@ struct Harness {
     }
 
     /// Lets time pass.
-    mutating func wait(_ milliseconds: Int64) {
+    mutating func advanceClock(_ milliseconds: Int64) {
         now += milliseconds
         keep(runtime.tick(moment))
         commit()
@@ -75,10 +80,11 @@ struct Harness {
     mutating func performEffects() {
         while !effects.isEmpty {
             switch effects.removeFirst() {
-            case .writeMarkers(let end): _ = decide { core, token, moment in core.markersWritten(end, token, moment) }
+            case .writeMarkers(let end):
+                _ = decide { core, token, moment in core.markersWritten(end, token: token, moment: moment) }
             case .abort(let id, let start):
                 _ = decideWithId { core, freshId, token, moment in
-                    core.abortOverdue(id, start: start, freshId: freshId, token, moment)
+                    core.abortOverdue(id, start: start, freshId: freshId, token: token, moment: moment)
                 }
             }
         }
@@ -86,19 +92,26 @@ struct Harness {
 
     // MARK: Requests
 
-    mutating func begin(_ id: String = "t", timeout: Int32 = 60_000, as known: ProducerIdentity? = nil) -> InitProducerIdResponse {
+    mutating func initProducerId(_ id: String = "t", timeout: Int32 = 60_000, as known: ProducerIdentity? = nil)
+        -> InitProducerIdResponse
+    {
         let request = InitProducerIdRequest {
             $0.transactionalId = id
             $0.transactionTimeoutMs = timeout
             $0.producerId = known?.id ?? -1
             $0.producerEpoch = known?.epoch ?? -1
         }
-        return decideWithId { $0.initProducerId(request, freshId: $1, $2, $3) } ?? .refused(.requestTimedOut)
+        return decideWithId { $0.initProducerId(request, freshId: $1, token: $2, moment: $3) }
+            ?? .refused(.requestTimedOut)
     }
 
-    mutating func add(_ partitions: [Int32], _ producer: ProducerIdentity, to id: String = "t", version: Int16 = 0) -> ErrorCode? {
+    mutating func add(_ partitions: [Int32], _ producer: ProducerIdentity, to id: String = "t", version: Int16 = 0)
+        -> ErrorCode?
+    {
         let added = Set(partitions.map { TopicPartition("topic", $0) })
-        return decide { $0.addPartitions(added, to: id, producer, clientVersion: version, $1, $2) }
+        return decide {
+            $0.addPartitions(added, to: id, producer: producer, clientVersion: version, token: $1, moment: $2)
+        }
     }
 
     mutating func end(_ producer: ProducerIdentity, commits: Bool, isNew: Bool, id: String = "t") -> EndTxnResponse {
@@ -108,7 +121,7 @@ struct Harness {
             $0.producerEpoch = producer.epoch
             $0.committed = commits
         }
-        return decideWithId { $0.endTransaction(request, isNewProtocol: isNew, freshId: $1, $2, $3) }
+        return decideWithId { $0.endTransaction(request, isNewProtocol: isNew, freshId: $1, token: $2, moment: $3) }
             ?? EndTxnResponse { $0.errorCode = .requestTimedOut }
     }
 }
@@ -123,9 +136,9 @@ extension EndTxnResponse {
 
 extension Harness {
     /// Makes this the coordinator that reads `records` after a failover.
-    mutating func take(_ records: [TransactionRecord]) {
-        runtime = PartitionCoordinator(TransactionCoordinator(TransactionSettings()), batchBytesMax: 1 << 20)
-        for record in records { runtime.load(record, ofTransaction: nil, moment) }
+    mutating func failOver(_ records: [TransactionRecord]) {
+        runtime = PartitionCoordinator(TransactionCoordinator(TransactionSettings()), maxBatchBytes: 1 << 20)
+        for record in records { runtime.load(record, ofTransaction: nil, moment: moment) }
         _ = runtime.loaded(moment)
         commit()
     }

@@ -1,5 +1,5 @@
-// The schemas keep to what the last release has put on the wire and on disk, and the check that says so sees each kind
-// of violation.
+// Tests that the schemas stay compatible with the last release's wire and disk formats, and that the compatibility
+// check detects each kind of violation.
 
 import Foundation
 import ProtocolSchema
@@ -28,14 +28,14 @@ import Testing
         return EvolutionLock.violations(of: EvolutionLock.text(of: try Parser.parse(base, file: "Foo")), in: schemas)
     }
 
-    @Test func `the schemas break nothing that the last release has promised`() throws {
-        let path = Folders.protocolFiles.appendingPathComponent("evolution.lock")
+    @Test func `the schemas are compatible with the last release`() throws {
+        let path = Directories.protocolFiles.appendingPathComponent("evolution.lock")
         let lock = try String(contentsOf: path, encoding: .utf8)
         #expect(EvolutionLock.violations(of: lock, in: try Schemas.all.get()) == [])
         #expect(lock.split(separator: "\n").count > 2000)
     }
 
-    @Test func `the schemas keep the rules of the notation`() throws {
+    @Test func `the schemas pass validation`() throws {
         let schemas = try Schemas.all.get()
         #expect(throws: Never.self) { try Validation.check(schemas) }
     }
@@ -62,17 +62,20 @@ import Testing
             "FooRequest: the order of fields changed"
         ),
     ])
-    func `refuses what would break peers`(_ old: String, _ new: String, _ expected: String) throws {
+    func `rejects incompatible changes`(_ old: String, _ new: String, _ expected: String) throws {
         #expect(base.contains(old))
         #expect(try violations(old, new).contains(expected))
     }
 
     @Test(arguments: [
         ("versions 1-3  flexible", "versions 1-4  flexible"),
-        ("Extra  int64    3+  tag 0  -- An extra.", "Extra  int64    3+  tag 0  -- An extra.\nMore  int32  3+  tag 1  -- More."),
+        (
+            "Extra  int64    3+  tag 0  -- An extra.",
+            "Extra  int64    3+  tag 0  -- An extra.\nMore  int32  3+  tag 1  -- More."
+        ),
         ("A count.", "How many there are."),
     ])
-    func `lets the protocol grow`(_ old: String, _ new: String) throws {
+    func `allows compatible changes`(_ old: String, _ new: String) throws {
         #expect(base.contains(old))
         #expect(try violations(old, new) == [])
     }
@@ -107,7 +110,7 @@ import Testing
         ),
         ("-- A message.\n", "", "FooRequest has no description"),
     ])
-    func `refuses a schema that is wrong, and says why`(_ old: String, _ new: String, _ reason: String) throws {
+    func `rejects an invalid schema with a reason`(_ old: String, _ new: String, _ reason: String) throws {
         #expect(base.contains(old))
         let source = base.replacingOccurrences(of: old, with: new)
         let error = #expect(throws: SchemaError.self) { try Validation.check(try Parser.parse(source, file: "Foo")) }

@@ -1,4 +1,4 @@
-// Every frame that was recorded of a real cluster is understood as Kafka understands it, and written as Kafka writes it.
+// Tests that every frame recorded from a real Kafka cluster is decoded and encoded exactly as Kafka does.
 
 import Bytes
 import Foundation
@@ -19,7 +19,7 @@ import WireProtocol
         }
     }
 
-    /// What is wrong with our reading of `frame`; nil when nothing.
+    /// Returns the first mismatch found in `frame`, or nil if there is none.
     private func problem(of frame: GoldenFrame) throws -> String? {
         var reader = ByteReader(frame.bytes)
         let version = frame.bodyVersion

@@ -1,5 +1,5 @@
-// Bytes from outside can be anything. They decode or they are refused with a place; they never trap, and they never take
-// much more memory than they have bytes.
+// Tests decoding of untrusted input. It must succeed or fail with a position, never trap, and never allocate much more
+// than the input size.
 
 import Basics
 import Bytes
@@ -26,7 +26,7 @@ import WireProtocol
         }
     }
 
-    @Test func `a frame that is cut short is refused or read, at any length`() throws {
+    @Test func `a frame truncated at any length does not trap`() throws {
         for (frame, body) in try bodies() {
             let step = max(1, body.count / 40)
             for length in stride(from: 0, to: body.count, by: step) {
@@ -35,13 +35,14 @@ import WireProtocol
         }
     }
 
-    @Test func `a frame with flipped bits is refused or read, in any version`() throws {
+    @Test func `a frame with flipped bits does not trap in any version`() throws {
         var random = SeededRandom(seed: 4)
         for (frame, body) in try bodies() where !body.isEmpty {
             for _ in 0..<12 {
                 var bytes = body.array
                 for _ in 0..<Int.random(in: 1...4, using: &random) {
-                    bytes[Int.random(in: 0..<bytes.count, using: &random)] ^= 1 << UInt8.random(in: 0..<8, using: &random)
+                    bytes[Int.random(in: 0..<bytes.count, using: &random)] ^=
+                        1 << UInt8.random(in: 0..<8, using: &random)
                 }
                 let version = Int16.random(in: frame.messageType.versions, using: &random)
                 attempt(frame.messageType, ByteSlice(bytes), version)
@@ -49,7 +50,7 @@ import WireProtocol
         }
     }
 
-    @Test func `random bytes are refused or read as any message`() {
+    @Test func `random bytes do not trap any decoder`() {
         var random = SeededRandom(seed: 5)
         for type in Messages.all {
             for version in type.versions {
@@ -64,7 +65,7 @@ import WireProtocol
         }
     }
 
-    @Test func `an array longer than the bytes behind it is refused before anything is allocated`() {
+    @Test func `an array longer than the remaining bytes is rejected before allocation`() {
         var writer = ByteWriter(capacity: 64)
         writer.writeInteger(Int16(-1))
         writer.writeInteger(Int16(1))
@@ -88,7 +89,7 @@ import WireProtocol
         #expect(error?.reason == .lengthTooLarge(1_600_000_000))
     }
 
-    @Test func `an error names the field with the indexes of the arrays around it`() throws {
+    @Test func `an error includes the field path with array indexes`() throws {
         let request = ProduceRequest {
             $0.topicData = (0..<3).map { topic in
                 ProduceRequest.TopicProduceData {
@@ -103,7 +104,9 @@ import WireProtocol
             }
         }
         let bytes = request.encoded(version: 7)
-        let error = #expect(throws: DecodeError.self) { try ProduceRequest(decoding: bytes.prefix(bytes.count - 1), version: 7) }
+        let error = #expect(throws: DecodeError.self) {
+            try ProduceRequest(decoding: bytes.prefix(bytes.count - 1), version: 7)
+        }
         #expect(error?.path == "TopicData[2].PartitionData[1].Records")
         #expect(error?.position == bytes.count - 3)
         #expect(error?.reason == .truncated(needed: 3, remaining: 2))

@@ -1,4 +1,4 @@
-// Random values of every message in every version, made from the schema by code of their own, survive a round trip.
+// Round-trips random values of every message and version, produced from the schema by an independent encoder.
 
 import Basics
 import Bytes
@@ -36,7 +36,9 @@ import WireProtocol
         var reader = ByteReader(ByteSlice(bytes))
         let message = try Body(checking: &reader, version: version)
         if reader.remaining > 0 { return "\(reader.remaining) bytes are left" }
-        if message.dump(version: version) != dump { return "other values: \(message.dump(version: version)) for \(dump)" }
+        if message.dump(version: version) != dump {
+            return "other values: \(message.dump(version: version)) for \(dump)"
+        }
         if message.encodedSize(version: version) != bytes.count { return "the size is wrong" }
         if message.encoded(version: version).array != bytes { return "other bytes" }
         if let field = message.unsupportedField(version: version) { return "\(field) is not supported" }

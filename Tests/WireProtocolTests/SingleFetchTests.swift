@@ -1,4 +1,4 @@
-// The short forms of Fetch have the same bytes as the general messages, in every version.
+// Tests that the single-partition Fetch fast path matches the general codec in every version.
 
 import Basics
 import Bytes
@@ -10,29 +10,49 @@ private let topicId = Uuid(high: 3, low: 4)
 /// A request of a follower for partition 7 of one topic, in which every field differs from its default.
 private func request(_ version: Int16, _ change: (inout FetchRequest) -> Void = { _ in }) -> ByteSlice {
     var request = FetchRequest {
-        ($0.clusterId, $0.replicaId, $0.replicaState.replicaId, $0.replicaState.replicaEpoch) = ("cluster", 2, 2, 77)
-        ($0.maxWaitMs, $0.minBytes, $0.maxBytes, $0.isolationLevel, $0.sessionId, $0.sessionEpoch) = (500, 3, 9000, 1, 11, 12)
+        $0.clusterId = "cluster"
+        $0.replicaId = 2
+        $0.replicaState.replicaId = 2
+        $0.replicaState.replicaEpoch = 77
+        $0.maxWaitMs = 500
+        $0.minBytes = 3
+        $0.maxBytes = 9000
+        $0.isolationLevel = 1
+        $0.sessionId = 11
+        $0.sessionEpoch = 12
         let partition = FetchRequest.FetchPartition {
-            ($0.partition, $0.currentLeaderEpoch, $0.fetchOffset, $0.lastFetchedEpoch) = (7, 5, 1 << 40, 4)
-            ($0.logStartOffset, $0.partitionMaxBytes, $0.replicaDirectoryId, $0.highWatermark) = (20, 4000, topicId, 99)
+            $0.partition = 7
+            $0.currentLeaderEpoch = 5
+            $0.fetchOffset = 1 << 40
+            $0.lastFetchedEpoch = 4
+            $0.logStartOffset = 20
+            $0.partitionMaxBytes = 4000
+            $0.replicaDirectoryId = topicId
+            $0.highWatermark = 99
         }
-        $0.topics = [FetchRequest.FetchTopic { ($0.topic, $0.topicId, $0.partitions) = ("zürich", topicId, [partition]) }]
+        $0.topics = [
+            FetchRequest.FetchTopic {
+                $0.topic = "zürich"
+                $0.topicId = topicId
+                $0.partitions = [partition]
+            }
+        ]
     }
     change(&request)
     return request.encoded(version: version)
 }
 
-/// Returns whether the short form takes the bytes. Then it must say what the general one says.
-private func isReadAlike(_ bytes: ByteSlice, _ version: Int16) throws -> Bool {
+/// Returns whether the fast path accepts the bytes. If so, verifies that it agrees with the general decoder.
+private func fastPathAccepts(_ bytes: ByteSlice, _ version: Int16) throws -> Bool {
     guard let short = SingleFetchRequest(ByteReader(bytes), version: version) else { return false }
-    // The handler finds no topic with a name that is no text, and no broker reads the id of the cluster.
+    // Invalid UTF-8 is harmless here: such a name matches no topic, and no broker reads the cluster ID.
     guard let general = try? FetchRequest(decoding: bytes, version: version) else {
         do throws(DecodeError) { _ = try FetchRequest(decoding: bytes, version: version) } catch {
             #expect(error.reason == .invalidText)
         }
         return true
     }
-    #expect(short.terms == FetchTerms(general, version: version))
+    #expect(short.parameters == FetchRequestParameters(general, version: version))
     #expect(general.topics.flatMap(\.partitions).map(FetchPosition.init) == (short.position.map { [$0] } ?? []))
     #expect(short.topicName(in: ByteReader(bytes))?.string ?? "" == general.topics.first?.topic ?? "")
     #expect(short.topicId == general.topics.first?.topicId ?? .zero)
@@ -53,58 +73,82 @@ func flattened(_ pieces: [Outgoing]) -> [Int] {
 }
 
 struct SingleFetchTests {
-    @Test(arguments: FetchRequest.versions) func `a request for one partition or none is read as the general one`(version: Int16)
+    @Test(arguments: FetchRequest.versions) func `the fast path decodes zero or one partition like the general decoder`(
+        version: Int16
+    )
         throws
     {
-        #expect(try isReadAlike(request(version), version))
-        #expect(try isReadAlike(request(version) { $0.topics = [] }, version))
+        #expect(try fastPathAccepts(request(version), version))
+        #expect(try fastPathAccepts(request(version) { $0.topics = [] }, version))
         let plain = request(version) {
-            ($0.clusterId, $0.replicaId, $0.replicaState) = (nil, -1, FetchRequest.ReplicaState())
+            $0.clusterId = nil
+            $0.replicaId = -1
+            $0.replicaState = FetchRequest.ReplicaState()
             $0.topics[0].partitions = [FetchRequest.FetchPartition()]
         }
-        #expect(try isReadAlike(plain, version))
+        #expect(try fastPathAccepts(plain, version))
     }
 
-    @Test(arguments: FetchRequest.versions) func `every other form is left to the general request`(version: Int16) throws {
+    @Test(arguments: FetchRequest.versions) func `other requests fall back to the general decoder`(version: Int16)
+        throws
+    {
         var others: [(inout FetchRequest) -> Void] = [
             { $0.topics.append($0.topics[0]) }, { $0.topics[0].partitions = [] },
             { $0.topics[0].partitions.append($0.topics[0].partitions[0]) },
         ]
         if version >= 7 { others.append { $0.forgottenTopicsData = [FetchRequest.ForgottenTopic()] } }
         if version >= 11 { others.append { $0.rackId = "a" } }
-        for (index, change) in others.enumerated() { #expect(try !isReadAlike(request(version, change), version), "form \(index)") }
+        for (index, change) in others.enumerated() {
+            #expect(try !fastPathAccepts(request(version, change), version), "form \(index)")
+        }
         let bytes = request(version)
-        for count in 0..<bytes.count { #expect(try !isReadAlike(bytes.prefix(count), version), "\(count) bytes") }
-        for version in [3, FetchRequest.versions.upperBound + 1] { #expect(try !isReadAlike(bytes, version)) }
+        for count in 0..<bytes.count { #expect(try !fastPathAccepts(bytes.prefix(count), version), "\(count) bytes") }
+        for version in [3, FetchRequest.versions.upperBound + 1] { #expect(try !fastPathAccepts(bytes, version)) }
     }
 
-    @Test(arguments: FetchRequest.versions) func `a request with any byte changed is read alike, or left`(version: Int16) throws {
+    @Test(arguments: FetchRequest.versions) func `a request with any byte changed decodes identically or falls back`(
+        version: Int16
+    ) throws {
         let whole = request(version).array
         for position in whole.indices {
             for value in [0, 1, 2, 3, 13, 0x7f, 0x80, 0xff] as [UInt8] {
                 var bytes = whole
                 bytes[position] = value
-                _ = try isReadAlike(ByteSlice(bytes), version)
+                _ = try fastPathAccepts(ByteSlice(bytes), version)
             }
         }
     }
 
-    @Test(arguments: FetchResponse.versions) func `the response has the bytes of the general one`(version: Int16) {
+    @Test(arguments: FetchResponse.versions) func `the fast path response matches the general encoding`(version: Int16)
+    {
         for (count, listsAborted) in [(0, false), (126, true), (127, false), (3_000_000, true)] {
             let region = count == 0 ? nil : FileRegion(source: NoFile(), position: 50, count: count)
             var short = SingleFetchResponse()
-            (short.sessionId, short.topicName, short.topicId, short.partition) = (11, "zürich", topicId, 7)
-            (short.highWatermark, short.lastStableOffset, short.logStartOffset) = (1 << 40, 900, 12)
-            (short.listsAborted, short.records) = (listsAborted, region)
+            short.sessionId = 11
+            short.topicName = "zürich"
+            short.topicId = topicId
+            short.partition = 7
+            short.highWatermark = 1 << 40
+            short.lastStableOffset = 900
+            short.logStartOffset = 12
+            short.listsAborted = listsAborted
+            short.records = region
             let data = FetchResponse.PartitionData {
-                ($0.partitionIndex, $0.highWatermark, $0.lastStableOffset, $0.logStartOffset) = (7, 1 << 40, 900, 12)
+                $0.partitionIndex = 7
+                $0.highWatermark = 1 << 40
+                $0.lastStableOffset = 900
+                $0.logStartOffset = 12
                 $0.abortedTransactions = listsAborted ? [] : nil
                 $0.records = region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
             }
             let general = FetchResponse {
                 $0.sessionId = 11
                 $0.responses = [
-                    FetchResponse.FetchableTopicResponse { ($0.topic, $0.topicId, $0.partitions) = ("zürich", topicId, [data]) }
+                    FetchResponse.FetchableTopicResponse {
+                        $0.topic = "zürich"
+                        $0.topicId = topicId
+                        $0.partitions = [data]
+                    }
                 ]
             }
             var spare = Memory(capacity: 0)

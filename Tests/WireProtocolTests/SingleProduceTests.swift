@@ -1,4 +1,4 @@
-// The short forms of Produce have the same bytes as the general messages, in every version.
+// Tests that the single-partition Produce fast path matches the general codec in every version.
 
 import Basics
 import Bytes
@@ -7,7 +7,7 @@ import WireProtocol
 
 private let records = ByteSlice((0..<150).map { UInt8($0) })
 
-/// A request for partition 7 of one topic. `change` makes another one of it.
+/// Returns a request for partition 7 of one topic, modified by `change`.
 private func request(_ version: Int16, _ change: (inout ProduceRequest) -> Void = { _ in }) -> ProduceRequest {
     var request = ProduceRequest {
         $0.acks = -1
@@ -33,23 +33,28 @@ private func read(_ request: ProduceRequest, _ version: Int16) -> SingleProduceR
 }
 
 struct SingleProduceTests {
-    @Test(arguments: ProduceRequest.versions) func `a request for one partition is read as the general one`(version: Int16) throws {
+    @Test(arguments: ProduceRequest.versions) func `the fast path decodes a single-partition request`(version: Int16)
+        throws
+    {
         let found = try #require(read(request(version), version))
         #expect(found.acks == -1 && found.timeoutMs == 30_000 && found.partition == 7 && found.records == records)
         #expect(found.topicName?.string == (version < 13 ? "zürich" : nil))
         #expect(found.topicId == (version < 13 ? .zero : Uuid(high: 3, low: 4)))
     }
 
-    @Test(arguments: ProduceRequest.versions) func `every other form, and every mistake, is left to the general request`(
+    @Test(arguments: ProduceRequest.versions) func `other and malformed requests fall back to the general decoder`(
         version: Int16
     ) {
         typealias Change = (inout ProduceRequest) -> Void
         let others: [Change] = [
             { $0.transactionalId = "t" }, { $0.topicData = [] }, { $0.topicData.append($0.topicData[0]) },
-            { $0.topicData[0].partitionData = [] }, { $0.topicData[0].partitionData.append($0.topicData[0].partitionData[0]) },
+            { $0.topicData[0].partitionData = [] },
+            { $0.topicData[0].partitionData.append($0.topicData[0].partitionData[0]) },
             { $0.topicData[0].partitionData[0].records = .none },
         ]
-        for (index, change) in others.enumerated() { #expect(read(request(version, change), version) == nil, "form \(index)") }
+        for (index, change) in others.enumerated() {
+            #expect(read(request(version, change), version) == nil, "form \(index)")
+        }
         let bytes = request(version).encoded(version: version)
         for count in 0..<bytes.count {
             #expect(SingleProduceRequest(ByteReader(bytes.prefix(count)), version: version) == nil, "\(count) bytes")
@@ -59,22 +64,33 @@ struct SingleProduceTests {
         }
     }
 
-    @Test func `a request with fields that this release does not know is left to the general request`() {
+    @Test func `unknown tagged fields fall back to the general decoder`() {
         var bytes = request(9).encoded(version: 9).array
         // The last byte counts the tagged fields of the whole request.
         bytes.replaceSubrange(bytes.count - 1..<bytes.count, with: [1, 99, 1, 0])
         #expect(SingleProduceRequest(ByteReader(ByteSlice(bytes)), version: 9) == nil)
     }
 
-    @Test(arguments: ProduceResponse.versions) func `the response has the bytes of the general one`(version: Int16) {
+    @Test(arguments: ProduceResponse.versions) func `the fast path response matches the general encoding`(
+        version: Int16
+    ) {
         var short = SingleProduceResponse()
-        (short.topicName, short.topicId, short.partition) = ("zürich", Uuid(high: 3, low: 4), 7)
-        (short.baseOffset, short.logAppendTimeMs, short.logStartOffset) = (1 << 40, 1_700_000_000_000, 12)
+        short.topicName = "zürich"
+        short.topicId = Uuid(high: 3, low: 4)
+        short.partition = 7
+        short.baseOffset = 1 << 40
+        short.logAppendTimeMs = 1_700_000_000_000
+        short.logStartOffset = 12
         let result = ProduceResponse.PartitionProduceResponse {
-            ($0.index, $0.baseOffset, $0.logAppendTimeMs, $0.logStartOffset) = (7, 1 << 40, 1_700_000_000_000, 12)
+            $0.index = 7
+            $0.baseOffset = 1 << 40
+            $0.logAppendTimeMs = 1_700_000_000_000
+            $0.logStartOffset = 12
         }
         let topic = ProduceResponse.TopicProduceResponse {
-            ($0.name, $0.topicId, $0.partitionResponses) = (short.topicName, short.topicId, [result])
+            $0.name = short.topicName
+            $0.topicId = short.topicId
+            $0.partitionResponses = [result]
         }
         let general = ProduceResponse { $0.responses = [topic] }
         var spare = Memory(capacity: 0)
@@ -82,7 +98,7 @@ struct SingleProduceTests {
         #expect(flattened(frame) == flattened(general.frame(version: version, correlationId: 5)))
     }
 
-    @Test func `a response that is not sent yet keeps its bytes, and one that is gives its block to the next`() {
+    @Test func `a response buffer is reused only after the response is sent`() {
         var spare = Memory(capacity: 0)
         var first = SingleProduceResponse().frame(version: 9, correlationId: 1, spare: &spare)
         let expected = flattened(first)
@@ -101,7 +117,9 @@ struct RequestHeaderTests {
             for version in [key.flexibleFrom - 1, key.flexibleFrom] {
                 for clientId in [nil, "", "client", "client-2", String(repeating: "ü", count: 40)] {
                     let header = RequestHeader {
-                        ($0.requestApiKey, $0.requestApiVersion, $0.correlationId) = (key.rawValue, version, 77)
+                        $0.requestApiKey = key.rawValue
+                        $0.requestApiVersion = version
+                        $0.correlationId = 77
                         $0.clientId = clientId
                     }
                     let bytes = header.encoded(version: key.requestHeaderVersion(version))
@@ -121,13 +139,17 @@ struct RequestHeaderTests {
 }
 
 struct FrameTests {
-    @Test(arguments: [0, 40, 300, 5_000]) func `the length of a frame counts all of its pieces`(count: Int) throws {
-        let large = request(8) { $0.topicData[0].partitionData[0].records = .bytes(ByteSlice([UInt8](repeating: 9, count: count))) }
+    @Test(arguments: [0, 40, 300, 5_000]) func `the frame length covers all chunks`(count: Int) throws {
+        let large = request(8) {
+            $0.topicData[0].partitionData[0].records = .bytes(ByteSlice([UInt8](repeating: 9, count: count)))
+        }
         let names = request(8) { $0.topicData[0].name = String(repeating: "n", count: count) }
         for message in [large, names] {
             let pieces = message.frame(version: 8, correlationId: 5, clientId: "c")
             let total = pieces.reduce(0) { $0 + $1.count }
-            guard case .bytes(let first) = pieces.first else { throw DecodeError(.invalidText, position: 0, path: "no bytes") }
+            guard case .bytes(let first) = pieces.first else {
+                throw DecodeError(.invalidText, position: 0, path: "no bytes")
+            }
             #expect(Int(first.load(Int32.self, at: 0)) == total - 4)
         }
     }

@@ -12,7 +12,7 @@ import Reactor
 import Records
 
 let arguments = CommandLine.arguments
-let folder = (arguments.count > 1 ? arguments[1] : "/tmp") + "/compaction-bench"
+let directory = (arguments.count > 1 ? arguments[1] : "/tmp") + "/compaction-bench"
 let megabytes = arguments.count > 2 ? Int(arguments[2]) ?? 1024 : 1024
 let codecs: [String: CompressionType] = ["gzip": .gzip, "snappy": .snappy, "lz4": .lz4, "zstd": .zstd]
 let codec = arguments.count > 3 ? codecs[arguments[3]] ?? .none : .none
@@ -24,7 +24,7 @@ func makeFilledLog(_ fileSystem: RealFileSystem) throws -> PartitionLog {
     configuration.isCompacted = true
     configuration.segmentBytes = 128 << 20
     var loader = LogLoader(
-        partition: TopicPartition("bench", 0), directory: folder, fileSystem: fileSystem,
+        partition: TopicPartition("bench", 0), directory: directory, fileSystem: fileSystem,
         configuration: configuration, isClean: true, recoveryPoint: .zero)
     let log = try loader.load()
     var random = SeededRandom(seed: 1)
@@ -49,8 +49,8 @@ func makeFilledLog(_ fileSystem: RealFileSystem) throws -> PartitionLog {
 }
 
 let fileSystem = RealFileSystem()
-try fileSystem.createDirectory(folder)
-for entry in try fileSystem.entries(folder) { try fileSystem.remove(folder + "/" + entry.name) }
+try fileSystem.createDirectory(directory)
+for entry in try fileSystem.entries(directory) { try fileSystem.remove(directory + "/" + entry.name) }
 let log = try makeFilledLog(fileSystem)
 let before = log.size
 let now = Timestamp(milliseconds: Int64(megabytes) * 2000)
@@ -58,10 +58,10 @@ let clock = ContinuousClock()
 let begin = clock.now
 let range = try log.cleanableRange(stable: log.endOffset, now: now)
 let run = try CompactionRun(
-    log, range, CompactionRun.Table(bytes: 128 << 20, loadFactor: 0.9, seed: (1, 2)), now: now)
+    log, range: range, table: CompactionRun.Table(bytes: 128 << 20, loadFactor: 0.9, seed: (1, 2)), now: now)
 while try run.step().cleaned == nil {}
 let elapsed = begin.duration(to: clock.now)
 let seconds = Double(elapsed.wholeNanoseconds) / 1e9
 let speed = Int(Double(before) / seconds / 1e6)
 print("\(before / 1_000_000) MB cleaned to \(log.size / 1_000_000) MB in \(seconds) s: \(speed) MB/s on one thread")
-for entry in try fileSystem.entries(folder) { try fileSystem.remove(folder + "/" + entry.name) }
+for entry in try fileSystem.entries(directory) { try fileSystem.remove(directory + "/" + entry.name) }

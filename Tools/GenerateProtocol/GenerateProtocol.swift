@@ -1,13 +1,14 @@
-// The build-tool plugin of `WireCore` and `WireProtocol`. It decides which of the two modules gets each message, and runs
-// ProtocolGenerator when a file in `Protocol/` has changed.
+// The build-tool plugin of `WireCore` and `WireProtocol`. It decides which of the two modules gets each message, and
+// runs ProtocolGenerator when a file in `Protocol/` has changed.
 
 import Foundation
 import PackagePlugin
 
 @main
 struct GenerateProtocol: BuildToolPlugin {
-    /// The directories and schemas of `Protocol/` that go to the optimized `WireCore`: messages that are sent for every batch,
-    /// commit, heartbeat or transaction, and records that a node replays in bulk at startup. `WireProtocol` gets the rest.
+    /// The directories and schemas of `Protocol/` that go to the optimized `WireCore`: messages that are sent for every
+    /// batch, commit, heartbeat or transaction, and records that a node replays in bulk at startup. `WireProtocol` gets
+    /// the rest.
     private static let coreSchemas: Set<String> = [
         "api", "header", "metadata", "share-records", "transaction-records",
         "ConsumerGroupHeartbeat", "Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit", "OffsetFetch",

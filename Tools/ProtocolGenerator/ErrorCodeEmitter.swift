@@ -1,6 +1,5 @@
 // Writes `ErrorCode` from the table `Protocol/error-codes.tsv`: code, name, retriable, refresh, message.
 
-/// The Swift of the error codes.
 enum ErrorCodeEmitter {
     private struct Row {
         var code: Int
@@ -16,7 +15,7 @@ enum ErrorCodeEmitter {
         }
     }
 
-    /// Nil when a line of `table` is not of five fields.
+    /// Returns nil if a line of `table` is malformed.
     static func emit(_ table: String) -> String? {
         var rows: [Row] = []
         for line in table.split(separator: "\n") where !line.hasPrefix("#") {
@@ -41,7 +40,9 @@ enum ErrorCodeEmitter {
                 "package static var allKnown: ClosedRange<ErrorCode> { ErrorCode(rawValue: \(rows.first?.code ?? 0))...ErrorCode(rawValue: \(rows.last?.code ?? 0)) }"
             )
             text.line("")
-            text.line("/// Name, whether a client may try again, whether it should refresh its metadata first, and a sentence.")
+            text.line(
+                "/// Name, whether a client may try again, whether it should refresh its metadata first, and a sentence."
+            )
             text.line("static let table: [Row] = [")
             for row in rows {
                 text.line("    Row(\"\(row.name)\", \(row.retriable), \(row.refreshes), \"\(row.message)\"),")

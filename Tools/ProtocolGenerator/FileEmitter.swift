@@ -2,7 +2,6 @@
 
 import ProtocolSchema
 
-/// The Swift of one schema file.
 enum FileEmitter {
     static func emit(_ messages: [Message], source: String) -> String {
         var text = SwiftText()
@@ -10,7 +9,7 @@ enum FileEmitter {
         if let request = messages.first(where: { $0.kind == .request }),
             let response = messages.first(where: { $0.kind == .response })
         {
-            RefusalEmitter(request: request, response: response).emit(&text)
+            ErrorResponseEmitter(request: request, response: response).emit(&text)
         }
         var head = SwiftText()
         head.line("// Generated from \(source) by ProtocolGenerator. Do not edit.")
@@ -24,7 +23,8 @@ enum FileEmitter {
         let root = StructEmitter(message: message, structure: message.root)
         text.line("")
         text.line("/// \(message.text)")
-        text.block("package struct \(message.name): \(protocolName(message))\(root.isWalked ? ", WalkedStruct" : "")") { text in
+        text.block("package struct \(message.name): \(protocolName(message))\(root.isWalked ? ", WalkedStruct" : "")") {
+            text in
             emitConstants(message, &text)
             root.emitBody(&text)
             for structure in message.structs {
@@ -50,7 +50,8 @@ enum FileEmitter {
     }
 
     private static func emitConstants(_ message: Message, _ text: inout SwiftText) {
-        let base = message.name.hasSuffix("Request") ? String(message.name.dropLast(7)) : String(message.name.dropLast(8))
+        let base =
+            message.name.hasSuffix("Request") ? String(message.name.dropLast(7)) : String(message.name.dropLast(8))
         switch message.kind {
         case .request:
             text.line("package typealias Response = \(base)Response")
@@ -66,10 +67,13 @@ enum FileEmitter {
         }
         text.line("package static var messageName: String { \"\(message.name)\" }")
         text.line("package static var kind: MessageKind { .\(message.kind.rawValue) }")
-        text.line("package static var versions: ClosedRange<Int16> { \(message.versions.lower)...\(message.versions.upper) }")
+        text.line(
+            "package static var versions: ClosedRange<Int16> { \(message.versions.lower)...\(message.versions.upper) }")
         let flexible = message.flexibleFrom.map(String.init) ?? "Int16.max"
         text.line("package static var flexibleFrom: Int16 { \(flexible) }")
-        let hasRecords = ([message.root] + message.structs).contains { $0.fields.contains { $0.type == .primitive(.records) } }
+        let hasRecords = ([message.root] + message.structs).contains {
+            $0.fields.contains { $0.type == .primitive(.records) }
+        }
         if hasRecords { text.line("package static var carriesRecords: Bool { true }") }
         text.line("")
     }

@@ -1,7 +1,7 @@
 // The command line of the generator. It writes a file only if its content has changed.
 //
-//   ProtocolGenerator --generate <input and output files>          writes the named Swift files from the schemas and the error table
-//   ProtocolGenerator --lock <schema files>                        the lock of `Protocol/evolution.lock`, to stdout
+//   ProtocolGenerator --generate <input and output files> writes the named Swift files from the schemas and the error
+//   table ProtocolGenerator --lock <schema files> the lock of `Protocol/evolution.lock`, to stdout
 
 import Foundation
 import ProtocolSchema
@@ -44,8 +44,12 @@ func generate(_ paths: [String]) {
         case "MetadataRecord": write(IndexEmitter.metadataRecord(messages), to: output)
         case "Messages": write(IndexEmitter.messageTypes(messages), to: output)
         case "ErrorCode+Table":
-            guard let table = paths.first(where: { $0.hasSuffix(".tsv") }) else { fail("\(output): error: no error code table") }
-            guard let text = ErrorCodeEmitter.emit(read(table)) else { fail("\(table): error: every line needs five fields") }
+            guard let table = paths.first(where: { $0.hasSuffix(".tsv") }) else {
+                fail("\(output): error: no error code table")
+            }
+            guard let text = ErrorCodeEmitter.emit(read(table)) else {
+                fail("\(table): error: every line needs five fields")
+            }
             write(text, to: output)
         case let name:
             guard let schema = schemas.first(where: { $0.path.hasSuffix("/\(name).schema") }) else {

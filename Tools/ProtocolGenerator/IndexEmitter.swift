@@ -2,9 +2,8 @@
 
 import ProtocolSchema
 
-/// The Swift of the index.
 enum IndexEmitter {
-    /// The case of `ApiKey` or of `MetadataRecord`: the name without its last word, small at the start.
+    /// The `ApiKey` or `MetadataRecord` case name: the message name without its suffix, in lower camel case.
     static func caseName(_ message: Message) -> String {
         var name = message.name
         for suffix in ["Request", "Response", "Record"] where name.hasSuffix(suffix) {
@@ -49,7 +48,9 @@ enum IndexEmitter {
     }
 
     /// Emits a computed property of `ApiKey` with one value for each request.
-    private static func emitApiTable(_ head: String, _ messages: [Message], _ text: inout SwiftText, value: (Message) -> String) {
+    private static func emitApiTable(
+        _ head: String, _ messages: [Message], _ text: inout SwiftText, value: (Message) -> String
+    ) {
         text.block(head) { text in
             text.line("switch self {")
             for (_, message) in keyed(messages, .request) { text.line("case .\(caseName(message)): \(value(message))") }
@@ -71,7 +72,9 @@ enum IndexEmitter {
                 text.line("/// \(message.text)")
                 text.line("case \(caseName(message)) = \(key)")
             }
-            func table(_ head: String, _ value: (Message) -> String) { emitApiTable(head, messages, &text, value: value) }
+            func table(_ head: String, _ value: (Message) -> String) {
+                emitApiTable(head, messages, &text, value: value)
+            }
             text.line("")
             text.line("/// The name in Kafka's protocol documentation, such as `Produce`.")
             table("package var description: String") { "\"\($0.name.dropLast("Request".count))\"" }
@@ -82,7 +85,8 @@ enum IndexEmitter {
             text.line("/// The first flexible version (KIP-482); `Int16.max` for never.")
             table("package var flexibleFrom: Int16") { $0.flexibleFrom.map(String.init) ?? "Int16.max" }
             text.line("")
-            text.line("/// The first version that is not announced unless unstable versions are switched on; nil for none.")
+            text.line(
+                "/// The first version that is not announced unless unstable versions are switched on; nil for none.")
             table("package var unstableFrom: Int16?") { $0.unstableFrom.map(String.init) ?? "nil" }
             text.line("")
             text.line("/// The listeners that answer it.")
@@ -116,11 +120,14 @@ enum IndexEmitter {
                 text.line("}")
             }
             text.line("")
-            text.line("/// The body of a record of type `type`; throws `unsupportedVersion` or `invalidValue` for unknown ones.")
+            text.line(
+                "/// The body of a record of type `type`; throws `unsupportedVersion` or `invalidValue` for unknown ones."
+            )
             text.block("init(type: Int16, from reader: inout ByteReader, version: Int16) throws(DecodeError)") { text in
                 text.line("switch type {")
                 for (key, record) in records {
-                    text.line("case \(key): self = .\(caseName(record))(try .init(checking: &reader, version: version))")
+                    text.line(
+                        "case \(key): self = .\(caseName(record))(try .init(checking: &reader, version: version))")
                 }
                 text.line("default: throw reader.failure(.invalidValue(\"record type \\(type)\"), \"RecordType\")")
                 text.line("}")

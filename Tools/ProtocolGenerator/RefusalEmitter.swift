@@ -1,9 +1,9 @@
-// Writes `init(refusing:_:)` for the parts of a response that answer a part of its request: the result in which all has one error.
+// Generates initializers that build a response element from its request element, with one error code throughout.
 
 import ProtocolSchema
 
-struct RefusalEmitter {
-    /// Fields that name a part in request and response alike, beside those with the same word behind `is`.
+struct ErrorResponseEmitter {
+    /// Identifying fields copied from request to response, in addition to those with the same `is` entity type.
     private static let keys = ["TopicId", "Index", "Partition", "PartitionIndex"]
 
     let request: Message
@@ -12,17 +12,22 @@ struct RefusalEmitter {
     func emit(_ text: inout SwiftText) {
         var done: Set<String> = []
         for field in ([response.root] + response.structs).flatMap(\.fields) {
-            guard let asked = field.answers, let result = field.type.structName.flatMap(response.structure),
+            guard let requestType = field.answers, let result = field.type.structName.flatMap(response.structure),
                 done.insert(result.name).inserted
             else { continue }
-            let type = asked.structName.map { "\(request.name).\($0)" } ?? asked.swiftType
+            let type = requestType.structName.map { "\(request.name).\($0)" } ?? requestType.swiftType
             text.line("")
             text.block("extension \(response.name).\(result.name)") { text in
-                text.line("/// The result for `asked` in which all has the error `code`, and the text of that if it `isExplained`.")
-                text.block("package init(refusing asked: \(type), _ code: ErrorCode, isExplained: Bool = false)") { text in
+                text.line(
+                    "/// The result for `asked` in which all has the error `code`, and the text of that if it `isExplained`."
+                )
+                text.block("package init(refusing asked: \(type), _ code: ErrorCode, isExplained: Bool = false)") {
+                    text in
                     text.line("self.init()")
                     for field in result.fields {
-                        if let value = value(of: field, in: result, asked) { text.line("self.\(field.swiftName) = \(value)") }
+                        if let value = value(of: field, in: result, requestType) {
+                            text.line("self.\(field.swiftName) = \(value)")
+                        }
                     }
                 }
             }
@@ -30,21 +35,21 @@ struct RefusalEmitter {
     }
 
     /// Nil for a field that keeps its default.
-    private func value(of field: Field, in result: Structure, _ asked: FieldType) -> String? {
+    private func value(of field: Field, in result: Structure, _ requestType: FieldType) -> String? {
         if let value = field.refusedValue { return value }
         if field.name == result.fields.first(where: { $0.type == .primitive(.error) })?.name { return "code" }
         if field.name == "ErrorMessage" { return "isExplained ? code.message : \(field.swiftDefault)" }
-        guard let source = asked.structName.flatMap(request.structure) else {
-            let key = result.fields.first { $0.type == asked && $0.name != "ErrorMessage" }
+        guard let source = requestType.structName.flatMap(request.structure) else {
+            let key = result.fields.first { $0.type == requestType && $0.name != "ErrorMessage" }
             return key?.name == field.name ? "asked" : nil
         }
         if let inner = field.answers, let name = field.type.structName {
-            // A name that no struct has stops the build.
+            // The fallback name does not exist, so a schema mistake fails the build.
             let list = source.fields.first { $0.type == .array(inner) }?.swiftName ?? "listOf\(inner)"
             return "asked.\(list).map { \(response.name).\(name)(refusing: $0, code, isExplained: isExplained) }"
         }
         let same = source.fields.first { other in
-            let isKey = other.name == field.name && RefusalEmitter.keys.contains(field.name)
+            let isKey = other.name == field.name && ErrorResponseEmitter.keys.contains(field.name)
             return other.type == field.type && (isKey || (field.entity != nil && other.entity == field.entity))
         }
         return same.map { "asked.\($0.swiftName)" }

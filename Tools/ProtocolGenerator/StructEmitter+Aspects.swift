@@ -1,5 +1,5 @@
-// The two cold faces of a struct: a dump of its fields for tools and tests, and the check for values that a version
-// cannot carry.
+// Generates a struct's rarely used methods: a field dump for tools and tests, and the check for values that a version
+// cannot encode.
 
 import ProtocolSchema
 
@@ -33,12 +33,13 @@ extension StructEmitter {
     private func emitDump(tagged fields: [Field], _ text: inout SwiftText) {
         for field in fields {
             guard let bit = taggedFields.firstIndex(where: { $0.tag == field.tag }) else { continue }
-            text.line("if present & \(1 << bit) != 0 { dump.add(\"\(field.memberName)\", self.\(field.swiftName), version) }")
+            text.line(
+                "if present & \(1 << bit) != 0 { dump.add(\"\(field.memberName)\", self.\(field.swiftName), version) }")
         }
     }
 
-    /// The name of the first field that holds something which `version` does not carry. A message without such fields
-    /// takes the answer of the protocol extension, which is nil.
+    /// Emits a method that names the first field whose value a version cannot encode. Structs without such fields use
+    /// the protocol's default, which returns nil.
     func emitUnsupported(_ text: inout SwiftText) {
         guard needsUnsupported(structure) else { return }
         text.line("")

@@ -26,7 +26,8 @@ extension StructEmitter {
         text.block("while let tag = try tags.next(&reader)") { text in
             text.line("switch tag {")
             for (tag, field) in taggedFields {
-                let guardText = condition(field.versions.intersection(flexibleVersions) ?? field.versions, afterFlexible: true)
+                let guardText = condition(
+                    field.versions.intersection(flexibleVersions) ?? field.versions, afterFlexible: true)
                 text.line("case \(tag)\(guardText.map { " where \($0)" } ?? ""):")
                 text.line("    self.\(field.swiftName) = \(decode(field, "true"))")
                 text.line("    try tags.end(&reader, \"\(field.name)\")")
@@ -72,7 +73,8 @@ extension StructEmitter {
             return "try reader.read\(null)Struct(\(type).self, version, \(name)\(allowed)\(tagged))"
         case .array(.structure(let type)):
             let minimum = minimumSize(of: type, in: field.versions)
-            return "try reader.read\(null)Structs(\(type).self, version, \(flexible), minimum: \(minimum), \(name)\(allowed))"
+            return
+                "try reader.read\(null)Structs(\(type).self, version, \(flexible), minimum: \(minimum), \(name)\(allowed))"
         case .array(let element):
             return "try reader.read\(null)Array(\(element.swiftType).self, \(flexible), \(name)\(allowed))"
         }

@@ -85,7 +85,8 @@ extension StructEmitter {
             declaringFlexible(&text) { text in
                 var always = 0
                 for field in plainFields where condition(field.versions) == nil { always += fixedSize(field) ?? 0 }
-                let varies = isFlexible || plainFields.contains { condition($0.versions) != nil || fixedSize($0) == nil }
+                let varies =
+                    isFlexible || plainFields.contains { condition($0.versions) != nil || fixedSize($0) == nil }
                 guard varies else { return text.line("return \(always)") }
                 text.line("var size = \(always)")
                 forEachVersionRun(plainFields, &text) { text, run in

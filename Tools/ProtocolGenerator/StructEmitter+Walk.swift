@@ -1,30 +1,36 @@
-// The one function of a struct that is not frequent: it shows each field to a visitor, which reads, writes, measures, dumps
-// or compares it.
+// Generates the single `walk` method of infrequently used structs. It passes each field to a visitor that decodes,
+// encodes, sizes, dumps or compares it.
 
 import ProtocolSchema
 
 extension StructEmitter {
-    /// Messages that clients send all the time, and records that a node reads in bulk when it starts. Their structs have a
-    /// straight function for each task, without calls through protocols.
+    /// Frequent client messages, and records read in bulk at startup. They get specialized methods without protocol
+    /// dispatch.
     private static let frequent: Set<String> = [
-        "ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse", "ListOffsetsRequest", "ListOffsetsResponse",
+        "ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse", "ListOffsetsRequest",
+        "ListOffsetsResponse",
         "MetadataRequest", "MetadataResponse", "OffsetCommitRequest", "OffsetCommitResponse", "OffsetFetchRequest",
-        "OffsetFetchResponse", "FindCoordinatorRequest", "FindCoordinatorResponse", "JoinGroupRequest", "JoinGroupResponse",
-        "SyncGroupRequest", "SyncGroupResponse", "HeartbeatRequest", "HeartbeatResponse", "ConsumerGroupHeartbeatRequest",
-        "ConsumerGroupHeartbeatResponse", "ApiVersionsRequest", "ApiVersionsResponse", "RequestHeader", "ResponseHeader",
-        "TopicRecord", "PartitionRecord", "PartitionChangeRecord", "ConfigRecord", "OffsetCommitKey", "OffsetCommitValue",
+        "OffsetFetchResponse", "FindCoordinatorRequest", "FindCoordinatorResponse", "JoinGroupRequest",
+        "JoinGroupResponse",
+        "SyncGroupRequest", "SyncGroupResponse", "HeartbeatRequest", "HeartbeatResponse",
+        "ConsumerGroupHeartbeatRequest",
+        "ConsumerGroupHeartbeatResponse", "ApiVersionsRequest", "ApiVersionsResponse", "RequestHeader",
+        "ResponseHeader",
+        "TopicRecord", "PartitionRecord", "PartitionChangeRecord", "ConfigRecord", "OffsetCommitKey",
+        "OffsetCommitValue",
         "GroupMetadataKey", "GroupMetadataValue",
     ]
 
-    /// Whether the struct has `walk` alone. Tagged fields come in an order of their own, and record batches are spliced:
-    /// structs with such fields are few and have straight functions, too.
+    /// Whether the struct gets only `walk`. The few structs with tagged fields (ordered by tag) or record batches
+    /// (spliced) also need specialized methods.
     var isWalked: Bool {
         !StructEmitter.frequent.contains(message.name)
             && structure.fields.allSatisfy { $0.tag == nil && !$0.inflexible && $0.type != .primitive(.records) }
     }
 
     func emitWalk(_ text: inout SwiftText) {
-        let head = "package mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)"
+        let head =
+            "package mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)"
         text.block(head) { text in
             declaringFlexible(&text) { text in
                 var rest = structure.fields[...]

@@ -15,7 +15,7 @@ struct StructEmitter {
     }
 
     var isFlexible: Bool { flexible != "false" }
-    /// Produce and Fetch handle integers in line; elsewhere a call per field is good enough, and half of the code.
+    /// Produce and Fetch inline integer coding. Elsewhere, a call per field is fast enough and halves the code size.
     var readsInline: Bool { message.name.hasPrefix("Produce") || message.name.hasPrefix("Fetch") }
     var plainFields: [Field] { structure.fields.filter { $0.tag == nil } }
     var taggedFields: [(tag: Int, field: Field)] {
@@ -50,8 +50,8 @@ struct StructEmitter {
         body(&text)
     }
 
-    /// Stored properties and the empty initializer. It assigns the defaults: as initial values of the properties they would be
-    /// a function each.
+    /// Stored properties and the empty initializer. It assigns the defaults: as initial values of the properties they
+    /// would be a function each.
     func emitFields(_ text: inout SwiftText) {
         for field in structure.fields {
             text.line("/// \(field.text)")

@@ -1,4 +1,4 @@
-// The words of the generated Swift: names, types, default values, version conditions, and lines with indentation.
+// Helpers for generating Swift source: names, types, default values, version conditions and indentation.
 
 import ProtocolSchema
 
@@ -46,7 +46,7 @@ extension Field {
             if defaultValue == "null" { return type == .primitive(.records) ? ".none" : "nil" }
             return type == .primitive(.error) ? "ErrorCode(rawValue: \(defaultValue))" : defaultValue
         }
-        // Null is the natural "nothing" where it may be written; elsewhere it is an empty run of batches.
+        // Records default to null if nullable, and to empty otherwise.
         if type == .primitive(.records), nullable == nil { return ".bytes(.empty)" }
         return type.swiftZero
     }
@@ -117,7 +117,8 @@ func condition(_ range: VersionRange, in whole: VersionRange) -> String? {
     let low = range.lower > whole.lower
     let high = range.upper < whole.upper
     if low && high {
-        return range.lower == range.upper ? "version == \(range.lower)" : "version >= \(range.lower) && version <= \(range.upper)"
+        return range.lower == range.upper
+            ? "version == \(range.lower)" : "version >= \(range.lower) && version <= \(range.upper)"
     }
     if low { return "version >= \(range.lower)" }
     return high ? "version <= \(range.upper)" : nil

@@ -1,9 +1,9 @@
-// The memory of what a release has put on the wire and on disk. `Protocol/evolution.lock` holds one line per message
-// and per field; `violations` says what a change of the schemas would break for peers and files of that release.
+// Checks schema changes for compatibility with released wire and disk formats. `Protocol/evolution.lock` has one line
+// per released message and field.
 //
-// Allowed: new messages, new versions at the end, new fields in new versions, new tagged fields with new tags, new
-// descriptions. Refused: everything that changes the bytes or the meaning of a locked version, and any tag used twice
-// over time. After a release `swift run ProtocolGenerator --lock` over the schema files writes it anew.
+// New messages, versions, descriptions, tagged fields with unused tags, and fields in new versions are allowed.
+// Changing a locked version's encoding or meaning, or reusing a tag, is rejected. After a release, regenerate the lock
+// by running `swift run ProtocolGenerator --lock` on the schema files.
 
 /// Writes and compares the digest of a set of messages.
 public enum EvolutionLock {
@@ -49,25 +49,25 @@ public enum EvolutionLock {
     private static func parse(_ lock: String) -> [LockedMessage]? {
         var messages: [LockedMessage] = []
         for line in lock.split(separator: "\n") {
-            let words = line.split(separator: " ").map(String.init)
+            let tokens = line.split(separator: " ").map(String.init)
             if line.hasPrefix(" ") {
-                guard words.count >= 6, let versions = VersionRange(words[2]), !messages.isEmpty else { return nil }
+                guard tokens.count >= 6, let versions = VersionRange(tokens[2]), !messages.isEmpty else { return nil }
                 messages[messages.count - 1].fields.append(
                     LockedField(
-                        name: words[0], type: words[1], versions: versions, nullable: VersionRange(words[3]),
-                        tag: words[4], rest: words[5...].joined(separator: " ")))
+                        name: tokens[0], type: tokens[1], versions: versions, nullable: VersionRange(tokens[3]),
+                        tag: tokens[4], rest: tokens[5...].joined(separator: " ")))
             } else {
-                guard words.count == 5, let versions = VersionRange(words[3]) else { return nil }
+                guard tokens.count == 5, let versions = VersionRange(tokens[3]) else { return nil }
                 messages.append(
                     LockedMessage(
-                        name: words[1], identity: "\(words[0]) \(words[2])", versions: versions,
-                        flexible: Int(words[4]), fields: []))
+                        name: tokens[1], identity: "\(tokens[0]) \(tokens[2])", versions: versions,
+                        flexible: Int(tokens[4]), fields: []))
             }
         }
         return messages
     }
 
-    /// What `messages` would break for those who speak what `lock` describes; empty when nothing.
+    /// Returns the incompatibilities between `messages` and `lock`.
     public static func violations(of lock: String, in messages: [Message]) -> [String] {
         guard let old = parse(lock), let new = parse(text(of: messages)) else { return ["the lock cannot be read"] }
         let byName = Dictionary(uniqueKeysWithValues: new.map { ($0.name, $0) })
@@ -85,7 +85,9 @@ public enum EvolutionLock {
     private static func compare(_ old: LockedMessage, _ new: LockedMessage) -> [String] {
         var found: [String] = []
         if old.identity != new.identity { found.append("kind or key changed") }
-        if !new.versions.contains(old.versions) { found.append("versions narrowed from \(old.versions) to \(new.versions)") }
+        if !new.versions.contains(old.versions) {
+            found.append("versions narrowed from \(old.versions) to \(new.versions)")
+        }
         let oldFlexible = old.flexible ?? VersionRange.open
         let newFlexible = new.flexible ?? VersionRange.open
         if oldFlexible != newFlexible, min(oldFlexible, newFlexible) <= old.versions.upper {
@@ -102,14 +104,18 @@ public enum EvolutionLock {
                 found.append("\(field.name) removed")
                 continue
             }
-            if current.type != field.type { found.append("\(field.name) changed its type from \(field.type) to \(current.type)") }
+            if current.type != field.type {
+                found.append("\(field.name) changed its type from \(field.type) to \(current.type)")
+            }
             if current.versions.intersection(old.versions) != field.versions {
                 found.append("\(field.name) changed its versions from \(field.versions) to \(current.versions)")
             }
             if current.nullable?.intersection(old.versions) != field.nullable {
                 found.append("\(field.name) changed where it may be null")
             }
-            if current.tag != field.tag { found.append("\(field.name) changed its tag from \(field.tag) to \(current.tag)") }
+            if current.tag != field.tag {
+                found.append("\(field.name) changed its tag from \(field.tag) to \(current.tag)")
+            }
             if current.rest != field.rest {
                 found.append("\(field.name) changed its default from \(field.rest) to \(current.rest)")
             }
@@ -120,7 +126,9 @@ public enum EvolutionLock {
                 if locked, field.versions.intersection(old.versions) != nil {
                     found.append("\(field.name) is new in locked versions without a tag")
                 }
-            } else if let holder = old.fields.first(where: { $0.tag == field.tag && structName($0) == structName(field) }) {
+            } else if let holder = old.fields.first(where: {
+                $0.tag == field.tag && structName($0) == structName(field)
+            }) {
                 found.append("\(field.name) takes tag \(field.tag) of \(holder.name)")
             }
         }
@@ -131,7 +139,7 @@ public enum EvolutionLock {
         field.name.contains(".") ? field.name.prefix { $0 != "." } : ""
     }
 
-    /// Fields without a tag stand on the wire in the order of the file.
+    /// Untagged fields are encoded in schema order, so their order must not change.
     private static func compareOrder(_ old: LockedMessage, _ new: LockedMessage) -> [String] {
         var found: [String] = []
         for name in Set(old.fields.map(structName)).sorted() {

@@ -1,10 +1,10 @@
-// Splits a schema file into lines of words. The notation is line-oriented: a line is a heading, a field, a closing
-// brace or a description; a word ends at a blank, `--` begins the description of the line, `//` a comment.
+// Splits a schema file into lines of whitespace-separated tokens. A line is a heading, a field, a closing brace or a
+// description. `--` starts a description and `//` a comment.
 
-/// One line: its words, whether it opens a block, and the description behind `--`.
+/// A line's tokens, whether it opens a block, and the description after `--`.
 struct Line: Equatable {
     var number: Int
-    var words: [String]
+    var tokens: [String]
     var opensBlock: Bool
     var text: String
 }
@@ -17,17 +17,17 @@ enum Lexer {
         for raw in source.split(separator: "\n", omittingEmptySubsequences: false) {
             number += 1
             let (code, text) = splitDescription(raw)
-            var words = code.split(whereSeparator: { $0 == " " || $0 == "\t" }).map(String.init)
-            if words.first?.hasPrefix("//") == true { continue }
-            let opens = words.last == "{"
-            if opens { words.removeLast() }
-            if words.isEmpty && text.isEmpty { continue }
-            lines.append(Line(number: number, words: words, opensBlock: opens, text: text))
+            var tokens = code.split(whereSeparator: { $0 == " " || $0 == "\t" }).map(String.init)
+            if tokens.first?.hasPrefix("//") == true { continue }
+            let opens = tokens.last == "{"
+            if opens { tokens.removeLast() }
+            if tokens.isEmpty && text.isEmpty { continue }
+            lines.append(Line(number: number, tokens: tokens, opensBlock: opens, text: text))
         }
         return lines
     }
 
-    /// What stands before and after the first `--` that is a word of its own.
+    /// Splits a line at the first standalone `--`.
     private static func splitDescription(_ line: Substring) -> (Substring, String) {
         var previousBlank = true
         var index = line.startIndex

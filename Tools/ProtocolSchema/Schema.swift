@@ -100,14 +100,14 @@ public struct Field: Sendable {
     /// The string keeps its two-byte length in flexible versions (only the client id of the request header).
     public var inflexible = false
     public var entity: String?
-    /// Of a list in a response: each element is the result for one of this type in the request.
+    /// For an array in a response, the type of the request element to which each entry corresponds.
     public var answers: FieldType?
     /// The value in a result that has an error, as written; nil for the default.
     public var refusedValue: String?
     public var text: String
     public var line: Int
 
-    /// The name with a small first letter, as JSON and Swift have it.
+    /// The name in lower camel case, as used in JSON and Swift.
     public var memberName: String { name.prefix(1).lowercased() + name.dropFirst() }
 }
 

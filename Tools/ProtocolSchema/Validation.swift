@@ -1,4 +1,4 @@
-// The rules that a schema keeps beyond its grammar. Each refusal names file and line.
+// Semantic checks of parsed schemas. Each error includes the file and line.
 
 /// Checks messages against the rules of `Protocol/README.md`.
 public enum Validation {
@@ -7,17 +7,19 @@ public enum Validation {
         var names: Set<String> = []
         var keys: Set<String> = []
         for message in messages {
-            if !names.insert(message.name).inserted { throw refuse(message, message.line, "\(message.name) is declared twice") }
+            if !names.insert(message.name).inserted {
+                throw schemaError(message, message.line, "\(message.name) is declared twice")
+            }
             try check(message)
             guard let key = message.key, message.kind != .key, message.kind != .value else { continue }
             if !keys.insert("\(message.kind) \(key)").inserted {
-                throw refuse(message, message.line, "\(message.kind) \(key) is declared twice")
+                throw schemaError(message, message.line, "\(message.kind) \(key) is declared twice")
             }
         }
         try checkPairs(messages)
     }
 
-    private static func refuse(_ message: Message, _ line: Int, _ reason: String) -> SchemaError {
+    private static func schemaError(_ message: Message, _ line: Int, _ reason: String) -> SchemaError {
         SchemaError(message.file, line, reason)
     }
 
@@ -27,18 +29,18 @@ public enum Validation {
         for message in messages where message.kind == .request {
             guard let response = responses[message.key ?? -1], response.versions == message.versions,
                 response.flexibleFrom == message.flexibleFrom
-            else { throw refuse(message, message.line, "\(message.name) has no response of the same versions") }
+            else { throw schemaError(message, message.line, "\(message.name) has no response of the same versions") }
         }
     }
 
     private static func check(_ message: Message) throws(SchemaError) {
-        if message.text.isEmpty { throw refuse(message, message.line, "\(message.name) has no description") }
+        if message.text.isEmpty { throw schemaError(message, message.line, "\(message.name) has no description") }
         if message.key == nil, ![.header, .data].contains(message.kind) {
-            throw refuse(message, message.line, "\(message.name) has neither key nor type")
+            throw schemaError(message, message.line, "\(message.name) has neither key nor type")
         }
         var names: Set<String> = [message.name]
         for structure in message.structs where !names.insert(structure.name).inserted {
-            throw refuse(message, structure.line, "struct \(structure.name) is declared twice")
+            throw schemaError(message, structure.line, "struct \(structure.name) is declared twice")
         }
         for structure in [message.root] + message.structs { try check(structure, of: message) }
         try checkCycles(message)
@@ -49,38 +51,43 @@ public enum Validation {
         var tags: Set<Int> = []
         for field in structure.fields {
             if !names.insert(field.memberName).inserted {
-                throw refuse(message, field.line, "field \(field.name) is declared twice")
+                throw schemaError(message, field.line, "field \(field.name) is declared twice")
             }
-            if field.text.isEmpty { throw refuse(message, field.line, "field \(field.name) has no description") }
+            if field.text.isEmpty { throw schemaError(message, field.line, "field \(field.name) has no description") }
             if let tag = field.tag {
-                if !tags.insert(tag).inserted { throw refuse(message, field.line, "tag \(tag) is used twice") }
+                if !tags.insert(tag).inserted { throw schemaError(message, field.line, "tag \(tag) is used twice") }
                 guard let flexible = message.flexibleFrom, field.versions.lower >= flexible else {
-                    throw refuse(message, field.line, "field \(field.name) has a tag in a version that is not flexible")
+                    throw schemaError(
+                        message, field.line, "field \(field.name) has a tag in a version that is not flexible")
                 }
             }
             try checkType(field, of: message)
             try checkDefault(field, of: message)
         }
         let sorted = tags.sorted()
-        if let last = sorted.last, last >= 10_000 { throw refuse(message, structure.line, "tag \(last) is not below 10000") }
+        if let last = sorted.last, last >= 10_000 {
+            throw schemaError(message, structure.line, "tag \(last) is not below 10000")
+        }
     }
 
     private static func checkType(_ field: Field, of message: Message) throws(SchemaError) {
         if case .array(.primitive(let element)) = field.type, [.records, .error, .bool].contains(element) {
-            throw refuse(message, field.line, "there are no arrays of \(element.rawValue)")
+            throw schemaError(message, field.line, "there are no arrays of \(element.rawValue)")
         }
         if field.inflexible, field.type != .primitive(.string) {
-            throw refuse(message, field.line, "only a string can be inflexible")
+            throw schemaError(message, field.line, "only a string can be inflexible")
         }
         if field.nullable != nil, case .primitive(let primitive) = field.type,
             ![.string, .bytes, .records].contains(primitive)
         {
-            throw refuse(message, field.line, "\(primitive.rawValue) has no null")
+            throw schemaError(message, field.line, "\(primitive.rawValue) has no null")
         }
         guard let name = field.type.structName else { return }
-        guard let structure = message.structure(name) else { throw refuse(message, field.line, "there is no struct \(name)") }
+        guard let structure = message.structure(name) else {
+            throw schemaError(message, field.line, "there is no struct \(name)")
+        }
         if !structure.versions.contains(field.versions) {
-            throw refuse(message, field.line, "struct \(name) is not in all of the versions \(field.versions)")
+            throw schemaError(message, field.line, "struct \(name) is not in all of the versions \(field.versions)")
         }
     }
 
@@ -100,13 +107,17 @@ public enum Validation {
         case .primitive(.string): fits = text == "\"\""
         default: fits = false
         }
-        if !fits { throw refuse(message, field.line, "'\(text)' is no default for \(field.type) in all of its versions") }
+        if !fits {
+            throw schemaError(message, field.line, "'\(text)' is no default for \(field.type) in all of its versions")
+        }
     }
 
     private static func checkCycles(_ message: Message) throws(SchemaError) {
         var done: Set<String> = []
         func visit(_ structure: Structure, _ path: [String]) throws(SchemaError) {
-            if path.contains(structure.name) { throw refuse(message, structure.line, "struct \(structure.name) holds itself") }
+            if path.contains(structure.name) {
+                throw schemaError(message, structure.line, "struct \(structure.name) holds itself")
+            }
             if done.contains(structure.name) { return }
             for name in structure.fields.compactMap(\.type.structName) {
                 if let inner = message.structure(name) { try visit(inner, path + [structure.name]) }

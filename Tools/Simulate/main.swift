@@ -1,5 +1,6 @@
 // The simulator's command line: runs worlds by seed and tells of each violation with the command that replays it. Each
-// seed is one world of every kind. The same seeds print the same text, but for what `--rate` tells of the time that they took.
+// seed is one world of every kind. The same seeds print the same text, but for what `--rate` tells of the time that
+// they took.
 //
 //     simulate [--seeds N] [--from SEED] [--trace] [--only KIND] [--until-failure] [--rate] [--revision REVISION]
 
@@ -25,7 +26,9 @@ while let argument = rest.popFirst() {
     case "--revision": revision = rest.popFirst() ?? revision
     default:
         let names = Scenario.all.map(\.name).joined(separator: "|")
-        print("simulate [--seeds N] [--from SEED] [--trace] [--only \(names)] [--until-failure] [--rate] [--revision REVISION]")
+        print(
+            "simulate [--seeds N] [--from SEED] [--trace] [--only \(names)] [--until-failure] [--rate] [--revision REVISION]"
+        )
         exit(2)
     }
 }

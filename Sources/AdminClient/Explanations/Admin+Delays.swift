@@ -1,11 +1,12 @@
-// The delayed records that wait. Each broker of Martlet knows those in the waiting logs that it leads (Docs/decisions/0006).
+// Lists and cancels pending delayed records. Each Martlet broker reports on the delay logs that it leads
+// (Docs/decisions/0006).
 
 package import Basics
 package import Client
 import WireProtocol
 
-/// Which of the records of a topic are meant.
-package enum DelayChoice: Sendable {
+/// Selects among a topic's delayed records.
+package enum DelayedRecordSelector: Sendable {
     case all
     case key(String)
     case id(String)
@@ -24,34 +25,39 @@ package struct DelayedRecords: Sendable {
         package var id: String
         package var due: Timestamp
         package var partition: Int32
-        /// Their beginnings.
+        /// The key and value may be truncated.
         package var key: String?
         package var value: String?
     }
 
-    /// By topic; those of AMQP's exchanges under the empty name.
+    /// Pending records per topic. AMQP exchanges are counted under the empty name.
     package var counts: [String: Int] = [:]
-    /// The first that are due.
+    /// The records that are due first.
     package var rows: [Row] = []
     package var cancelledCount = 0
-    /// Why not all were cancelled.
+    /// Why some records could not be canceled.
     package var problem: String?
     fileprivate var logs = (found: 0, total: 0)
-    /// A broker has responded that knows delayed records.
-    fileprivate var isKnown = false
+    /// Whether any broker that supports delayed records has responded.
+    fileprivate var isSupported = false
 
-    /// Whether all waiting logs have responded.
-    package var isWhole: Bool { logs.found >= logs.total }
+    /// Whether the responses cover all delay logs.
+    package var isComplete: Bool { logs.found >= logs.total }
 
     fileprivate mutating func count(logs parts: [String]) {
         guard parts.count >= 2, let found = Int(parts[0]), let total = Int(parts[1]) else { return }
-        (logs, isKnown) = ((logs.found + found, max(logs.total, total)), true)
+        logs = (logs.found + found, max(logs.total, total))
+        isSupported = true
     }
 
-    fileprivate mutating func add(_ name: String, _ parts: [String]) {
+    fileprivate mutating func add(_ name: String, parts: [String]) {
         if name == "logs" { return count(logs: parts) }
-        if name.hasPrefix("topic.") { return counts[String(name.dropFirst(6)), default: 0] += Int(parts[0]) ?? 0 }
-        guard name.hasPrefix("record."), parts.count >= 4, let due = Int64(parts[0]), let partition = Int32(parts[1]) else {
+        if name.hasPrefix("topic.") {
+            counts[String(name.dropFirst(6)), default: 0] += Int(parts[0]) ?? 0
+            return
+        }
+        guard name.hasPrefix("record."), parts.count >= 4, let due = Int64(parts[0]), let partition = Int32(parts[1])
+        else {
             return
         }
         let texts = parts[2...3].map { $0.isEmpty ? nil : String($0.unicodeScalars.dropFirst()) }
@@ -63,14 +69,18 @@ package struct DelayedRecords: Sendable {
 }
 
 extension Admin {
-    /// Returns what waits for a topic, with its first `count` records. Without a topic, only the counts of all.
+    /// Returns a topic's pending count and its first `count` records. If `topic` is nil, returns only the counts for
+    /// all topics.
     package func delayedRecords(
-        of topic: String?, _ choice: DelayChoice = .all, count: Int = 0, completion: @escaping ResultHandler<DelayedRecords>
+        of topic: String?, choice: DelayedRecordSelector = .all, count: Int = 0,
+        completion: @escaping ResultHandler<DelayedRecords>
     ) {
         let keys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
         let request = DescribeConfigsRequest([(DescribeConfigsRequest.delayedType, topic ?? "")], keys: keys)
-        askBrokers(request, about: topic) { response, found in
-            for entry in response.results.first?.configs ?? [] { found.add(entry.name, Admin.fields(entry.value)) }
+        sendToMartletBrokers(request, about: topic) { response, found in
+            for entry in response.results.first?.configs ?? [] {
+                found.add(entry.name, parts: Admin.fields(entry.value))
+            }
             return response.results.first?.errorCode
         } completion: { result in
             completion(
@@ -83,20 +93,26 @@ extension Admin {
     }
 
     package func cancelDelayedRecords(
-        of topic: String, _ choice: DelayChoice, completion: @escaping ResultHandler<DelayedRecords>
+        of topic: String, choice: DelayedRecordSelector, completion: @escaping ResultHandler<DelayedRecords>
     ) {
         let entry = IncrementalAlterConfigsRequest.AlterableConfig {
-            ($0.name, $0.value, $0.configOperation) = (
-                choice.entry.name, choice.entry.value, ConfigChange.Operation.delete.rawValue
-            )
+            $0.name = choice.entry.name
+            $0.value = choice.entry.value
+            $0.configOperation = ConfigChange.Operation.delete.rawValue
         }
         let request = IncrementalAlterConfigsRequest {
             $0.resources = [
-                .init { ($0.resourceType, $0.resourceName, $0.configs) = (DescribeConfigsRequest.delayedType, topic, [entry]) }
+                .init {
+                    $0.resourceType = DescribeConfigsRequest.delayedType
+                    $0.resourceName = topic
+                    $0.configs = [entry]
+                }
             ]
         }
-        askBrokers(request, about: topic) { response, found in
-            guard let result = response.responses.first, case let parts = Admin.fields(result.errorMessage), parts.count >= 4 else {
+        sendToMartletBrokers(request, about: topic) { response, found in
+            guard let result = response.responses.first, case let parts = Admin.fields(result.errorMessage),
+                parts.count >= 4
+            else {
                 return response.responses.first?.errorCode
             }
             found.count(logs: parts)
@@ -112,14 +128,15 @@ extension Admin {
         (text ?? "").unicodeScalars.split(separator: "\t", omittingEmptySubsequences: false).map { String($0) }
     }
 
-    /// `add` reads the response of one broker, and returns its error.
-    private func askBrokers<Request: RequestMessage>(
+    /// Sends `request` to all Martlet brokers. `add` merges one response into the result and returns its error code.
+    private func sendToMartletBrokers<Request: RequestMessage>(
         _ request: Request, about topic: String?, add: @escaping (Request.Response, inout DelayedRecords) -> ErrorCode?,
         completion: @escaping ResultHandler<DelayedRecords>
     ) {
         withMetadata(orFail: completion) { metadata in
             guard !metadata.brokers.isEmpty else { return completion(.success(DelayedRecords())) }
-            var (found, remaining) = (DelayedRecords(), metadata.brokers.count)
+            var found = DelayedRecords()
+            var remaining = metadata.brokers.count
             var failure = ClientError.refused(
                 .unsupportedVersion, "the brokers run Apache Kafka, or a Martlet without delayed records")
             let finish = { (result: Result<Request.Response, ClientError>?) in
@@ -128,11 +145,11 @@ extension Admin {
                 case .failure(let error): failure = error
                 case .success(let response):
                     if let code = add(response, &found), code.isError, code != .invalidRequest {
-                        failure = .refused(code, topic.map { "topic '\($0)'" } ?? "the cluster", nil)
+                        failure = .refused(code, subject: topic.map { "topic '\($0)'" } ?? "the cluster", message: nil)
                     }
                 }
                 remaining -= 1
-                if remaining == 0 { completion(found.isKnown ? .success(found) : .failure(failure)) }
+                if remaining == 0 { completion(found.isSupported ? .success(found) : .failure(failure)) }
             }
             for broker in metadata.brokers {
                 runsKafka(broker.id) { result in
@@ -140,7 +157,9 @@ extension Admin {
                     case .failure(let error): finish(.failure(error))
                     case .success(true): finish(nil)
                     case .success(false):
-                        client.request(request, to: .node(broker.id), deadline: deadline, isRepeatable: false) { finish($0) }
+                        client.request(request, to: .node(broker.id), deadline: deadline, isRepeatable: false) {
+                            finish($0)
+                        }
                     }
                 }
             }

@@ -11,7 +11,7 @@ package struct ReplicaSize: Hashable, Sendable {
 }
 
 /// A log directory of a broker.
-package struct BrokerFolder: Hashable, Sendable {
+package struct BrokerDirectory: Hashable, Sendable {
     package var path: String
     /// The error of an offline directory, or nil.
     package var failure: ClientError?
@@ -26,7 +26,7 @@ package struct BrokerFolder: Hashable, Sendable {
 /// The report of a broker about itself.
 package struct NodeReport: Hashable, Sendable {
     package var node: NodeId
-    package var folders: [BrokerFolder] = []
+    package var directories: [BrokerDirectory] = []
     /// The metrics as `cluster metrics` prints them. Empty for brokers of Apache Kafka.
     package var metrics: [ConfigEntry] = []
     /// Why the broker did not respond, or nil.
@@ -45,10 +45,10 @@ extension Admin {
             if missing == 0 { completion(reports) }
         }
         for (index, node) in nodes.enumerated() {
-            folders(of: node, holding: []) { result in
+            directories(of: node, holding: []) { result in
                 note {
                     switch result {
-                    case .success(let folders): reports[index].folders = folders
+                    case .success(let directories): reports[index].directories = directories
                     case .failure(let error): reports[index].failure = error
                     }
                 }
@@ -59,7 +59,8 @@ extension Admin {
         }
     }
 
-    /// Returns the sizes of the topics' partitions on their leaders. Partitions whose leader does not respond are left out.
+    /// Returns the sizes of the topics' partitions on their leaders. Partitions whose leader does not respond are left
+    /// out.
     package func sizes(of topics: [TopicInfo], completion: @escaping ([ReplicaSize]) -> Void) {
         var led: [NodeId: [TopicPartition]] = [:]
         for topic in topics {
@@ -68,13 +69,15 @@ extension Admin {
             }
         }
         gather(led.sorted { $0.key < $1.key }, completion: completion) { led, done in
-            folders(of: led.key, holding: led.value) { result in done(((try? result.get()) ?? []).flatMap(\.replicas)) }
+            directories(of: led.key, holding: led.value) { result in
+                done(((try? result.get()) ?? []).flatMap(\.replicas))
+            }
         }
     }
 
     /// Returns the log directories of a broker with their replicas of `partitions`.
-    private func folders(
-        of node: NodeId, holding partitions: [TopicPartition], completion: @escaping ResultHandler<[BrokerFolder]>
+    private func directories(
+        of node: NodeId, holding partitions: [TopicPartition], completion: @escaping ResultHandler<[BrokerDirectory]>
     ) {
         let request = DescribeLogDirsRequest {
             $0.topics = byTopic(partitions).map { topic in
@@ -86,19 +89,19 @@ extension Admin {
         }
         send(request, to: .node(node), completion: completion) { response throws(ClientError) in
             try response.errorCode.check("broker \(node)")
-            return response.results.map(BrokerFolder.init)
+            return response.results.map(BrokerDirectory.init)
         }
     }
 }
 
-extension BrokerFolder {
-    fileprivate init(_ folder: DescribeLogDirsResponse.DescribeLogDirsResult) {
+extension BrokerDirectory {
+    fileprivate init(_ directory: DescribeLogDirsResponse.DescribeLogDirsResult) {
         self.init(
-            path: folder.logDir, failure: Admin.error(folder.errorCode, folder.logDir, nil),
-            usableBytes: folder.usableBytes < 0 ? nil : folder.usableBytes,
-            totalBytes: folder.totalBytes < 0 ? nil : folder.totalBytes,
-            replicas: folder.topics.flatMap { topic in
-                // A future replica (a folder move in progress) is not a second replica.
+            path: directory.logDir, failure: Admin.error(directory.errorCode, subject: directory.logDir, message: nil),
+            usableBytes: directory.usableBytes < 0 ? nil : directory.usableBytes,
+            totalBytes: directory.totalBytes < 0 ? nil : directory.totalBytes,
+            replicas: directory.topics.flatMap { topic in
+                // Don't count a future replica (a log directory move in progress) as a second replica.
                 topic.partitions.filter { !$0.isFutureKey }.map {
                     ReplicaSize(partition: TopicPartition(topic.name, $0.partitionIndex), bytes: $0.partitionSize)
                 }

@@ -1,4 +1,4 @@
-// The open ports of Martlet brokers, and who can use each one (`Administration/Explanations/PortReport.swift`).
+// Lists the open ports of Martlet brokers and the access that each one allows.
 
 package import Basics
 package import Client
@@ -35,7 +35,7 @@ package struct PortInfo: Sendable {
 extension Admin {
     /// Brokers that run Apache Kafka or an older release report no ports.
     package func listPorts(completion: @escaping ResultHandler<[PortInfo]>) {
-        explanations(of: ConfigResource.ports, completion: completion) { entries, broker in
+        queryDiagnostics(of: ConfigResource.ports, completion: completion) { entries, broker in
             entries.compactMap { PortInfo($0, broker: broker) }
         }
     }

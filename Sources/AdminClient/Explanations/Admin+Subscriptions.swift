@@ -1,4 +1,4 @@
-// Which metrics clients shall push (KIP-714).
+// Manages client metrics subscriptions, which select the metrics that clients push (KIP-714).
 
 import Basics
 package import Client
@@ -13,7 +13,10 @@ package struct MetricSubscription: Hashable, Sendable {
     package var match: String
 
     package init(name: String, metrics: String, interval: Duration, match: String) {
-        (self.name, self.metrics, self.interval, self.match) = (name, metrics, interval, match)
+        self.name = name
+        self.metrics = metrics
+        self.interval = interval
+        self.match = match
     }
 }
 
@@ -22,10 +25,10 @@ extension Admin {
         let request = ListConfigResourcesRequest { $0.resourceTypes = [ConfigResource.subscription("").type] }
         let describe = { (listed: Result<[String], ClientError>) in
             guard case .success(let names) = listed else { return completion(listed.map { _ in [] }) }
-            gatherAll(names, completion: sorting(by: \.name, completion)) { name, done in
+            gatherAll(names, completion: sorting(by: \.name, completion: completion)) { name, done in
                 describeConfigs(.subscription(name)) { result in
                     guard case .success(let entries) = result else { return done(.success([])) }
-                    done(.success([MetricSubscription(name, entries)]))
+                    done(.success([MetricSubscription(name, entries: entries)]))
                 }
             }
         }
@@ -38,23 +41,26 @@ extension Admin {
     /// Creates a subscription, or replaces the one with the same name.
     package func setSubscription(_ subscription: MetricSubscription, completion: @escaping ResultHandler<Void>) {
         let changes = [
-            ConfigChange("metrics", .set, subscription.metrics),
-            ConfigChange("interval.ms", .set, "\(subscription.interval.wholeMilliseconds)"),
-            subscription.match.isEmpty ? ConfigChange("match", .delete, nil) : ConfigChange("match", .set, subscription.match),
+            ConfigChange("metrics", operation: .set, value: subscription.metrics),
+            ConfigChange("interval.ms", operation: .set, value: "\(subscription.interval.wholeMilliseconds)"),
+            subscription.match.isEmpty
+                ? ConfigChange("match", operation: .delete, value: nil)
+                : ConfigChange("match", operation: .set, value: subscription.match),
         ]
-        alterConfigs(.subscription(subscription.name), changes, completion: completion)
+        alterConfigs(.subscription(subscription.name), changes: changes, completion: completion)
     }
 
     package func deleteSubscription(_ name: String, completion: @escaping ResultHandler<Void>) {
-        let changes = ["metrics", "interval.ms", "match"].map { ConfigChange($0, .delete, nil) }
-        alterConfigs(.subscription(name), changes, completion: completion)
+        let changes = ["metrics", "interval.ms", "match"].map { ConfigChange($0, operation: .delete, value: nil) }
+        alterConfigs(.subscription(name), changes: changes, completion: completion)
     }
 }
 
 extension MetricSubscription {
-    fileprivate init(_ name: String, _ entries: [ConfigEntry]) {
+    fileprivate init(_ name: String, entries: [ConfigEntry]) {
         func value(_ key: String) -> String { entries[key] ?? "" }
         self.init(
-            name: name, metrics: value("metrics"), interval: .milliseconds(Int64(value("interval.ms")) ?? 0), match: value("match"))
+            name: name, metrics: value("metrics"), interval: .milliseconds(Int64(value("interval.ms")) ?? 0),
+            match: value("match"))
     }
 }

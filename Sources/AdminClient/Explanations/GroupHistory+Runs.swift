@@ -1,17 +1,17 @@
-// What happens to a group again and again is one entry for people: a member that starts, fails at a record and leaves would
-// otherwise fill the history with the same events.
+// Collapses repeated event sequences in a group's history for display. A crash-looping member would otherwise fill the
+// history with the same events.
 
 package import Basics
 
-/// An event of a group, or the last ones of several that came in the same order again and again.
+/// A single group event, or the last occurrence of a repeated event sequence.
 package struct GroupEventRun: Sendable {
     package var events: [GroupHistoryEvent]
-    /// How often they came, one after the other.
+    /// The number of consecutive occurrences.
     package var count = 1
-    /// When they came for the first time.
+    /// The time of the first occurrence.
     package var since: Timestamp
 
-    /// Nil if they came only once.
+    /// Describes the repetition. Nil for a single occurrence.
     package var text: String? {
         guard count > 1 else { return nil }
         guard events.count > 1 else { return "the same event came \(count) times since then; here is the last one" }
@@ -20,10 +20,10 @@ package struct GroupEventRun: Sendable {
 }
 
 extension GroupHistory {
-    /// The most events that are looked for as one sequence. A start and an end of a member are six.
-    private static let lengthMax = 8
-    /// Fewer are easier to read one by one.
-    private static let countMin = 3
+    /// The longest sequence to detect. A member joining and leaving produces six events.
+    private static let maxLength = 8
+    /// Sequences with fewer occurrences are easier to read uncollapsed.
+    private static let minCount = 3
 
     /// The events, oldest first.
     package var runs: [GroupEventRun] {
@@ -31,19 +31,24 @@ extension GroupHistory {
         var runs: [GroupEventRun] = []
         var end = events.count
         while end > 0 {
-            var (length, count) = (1, 1)
-            for other in 1...GroupHistory.lengthMax {
+            var length = 1
+            var count = 1
+            for other in 1...GroupHistory.maxLength {
                 let found = GroupHistory.repetitions(of: other, before: end, in: keys)
-                if found >= GroupHistory.countMin, found * other > length * count { (length, count) = (other, found) }
+                if found >= GroupHistory.minCount, found * other > length * count {
+                    length = other
+                    count = found
+                }
             }
             let begin = end - length * count
-            runs.append(GroupEventRun(events: Array(events[(end - length)..<end]), count: count, since: events[begin].time))
+            runs.append(
+                GroupEventRun(events: Array(events[(end - length)..<end]), count: count, since: events[begin].time))
             end = begin
         }
         return runs.reversed()
     }
 
-    /// How often the last `length` keys before `end` stand there one after the other.
+    /// Counts consecutive occurrences of the `length` keys that precede `end`.
     private static func repetitions(of length: Int, before end: Int, in keys: [String]) -> Int {
         guard length <= end else { return 0 }
         let last = keys[(end - length)..<end]
@@ -54,6 +59,8 @@ extension GroupHistory {
 }
 
 extension GroupHistoryEvent {
-    /// What two events have in common that tell the same. Rebalances have numbers and times in their reasons.
-    fileprivate var key: String { kind + " " + (kind.hasPrefix("rebalance-") ? reason.filter { !$0.isNumber } : reason) }
+    /// Equal for equivalent events. Ignores digits in rebalance reasons, which contain varying numbers and times.
+    fileprivate var key: String {
+        kind + " " + (kind.hasPrefix("rebalance-") ? reason.filter { !$0.isNumber } : reason)
+    }
 }

@@ -1,8 +1,9 @@
-// Where a group makes no progress, as far as its coordinator can know it.
+// Detects stalled consumer groups from the coordinator's history.
 //
-// The coordinator knows since when each committed offset is the same, and who came and went. It does not know what a member does
-// between two commits: the record at which a member fails may be any of those that it has fetched. So there is a candidate in each
-// partition that stands still: the first record that is not committed. The record at fault is one of these, or soon after one.
+// The coordinator knows how long each committed offset has been unchanged, and which members joined and left. It cannot
+// see what a member does between commits, so any fetched record may be the one that fails. Each stalled partition
+// therefore yields a candidate: its first uncommitted record. The failing record is one of the candidates or follows
+// shortly after one.
 
 package import Basics
 import Environment
@@ -17,15 +18,18 @@ package struct UnreadPartition: Sendable {
     package var reader: DescribedMember?
 
     package init(partition: TopicPartition, next: Offset, age: Duration?, reader: DescribedMember?) {
-        (self.partition, self.next, self.age, self.reader) = (partition, next, age, reader)
+        self.partition = partition
+        self.next = next
+        self.age = age
+        self.reader = reader
     }
 }
 
-package struct GroupStandstill: Sendable {
+package struct GroupStall: Sendable {
     package enum Cause: Hashable, Sendable {
-        /// This member is there, and commits nothing.
+        /// This member is alive but does not commit.
         case member(DescribedMember)
-        /// So many members have gone, and none has come further.
+        /// This many members have left without making progress.
         case departures(Int)
     }
 
@@ -34,10 +38,11 @@ package struct GroupStandstill: Sendable {
         package var offset: Offset
     }
 
-    /// Members may commit seldom, so a shorter time means nothing.
-    private static let durationMin: Duration = .seconds(30)
-    /// So many members must have come and gone without progress. One may have been replaced on purpose.
-    private static let visitsMin = 2
+    /// Members may commit infrequently, so a shorter pause is not a stall.
+    private static let minDuration: Duration = .seconds(30)
+    /// The number of members that must have joined and left without progress. A single one may have been replaced on
+    /// purpose.
+    private static let minShortLivedMembers = 2
 
     package var cause: Cause
     /// The time since the last progress in the partitions of the candidates.
@@ -46,43 +51,52 @@ package struct GroupStandstill: Sendable {
     /// Whether the member has committed something in another partition meanwhile.
     package var readsElsewhere = false
 
-    /// Returns where `group` stands still, the longest time first. Nothing if it is paused, or its coordinator does not report
+    /// Returns the group's stalls, longest first. Empty if the group is paused or its coordinator does not report
     /// progress.
-    package static func all(_ unread: [UnreadPartition], _ history: GroupHistory, now: Timestamp) -> [GroupStandstill] {
+    package static func all(_ unread: [UnreadPartition], history: GroupHistory, now: Timestamp) -> [GroupStall] {
         guard !history.isPaused else { return [] }
         let departures = history.events.filter { $0.kind == "member-left" || $0.kind == "member-fenced" }
-        let arrivals = Dictionary(history.events.filter { $0.kind == "member-joined" }.map { ($0.member, now - $0.time) }) { $1 }
-        // Members begin anew after a rebalance.
-        let sinceRebalance = history.events.last { ["rebalance-ended", "resumed"].contains($0.kind) }.map { now - $0.time }
-        var found: [Cause: GroupStandstill] = [:]
-        for place in unread {
-            guard let progress = history.progress[place.partition] else { continue }
-            // Without an age nobody knows whether a record waits.
-            guard let age = place.age else { continue }
+        let arrivals = Dictionary(
+            history.events.filter { $0.kind == "member-joined" }.map { ($0.member, now - $0.time) }
+        ) { $1 }
+        // A rebalance restarts the clock for all members.
+        let sinceRebalance = history.events.last { ["rebalance-ended", "resumed"].contains($0.kind) }.map {
+            now - $0.time
+        }
+        var found: [Cause: GroupStall] = [:]
+        for position in unread {
+            guard let progress = history.timeSinceProgress[position.partition] else { continue }
+            // Without an age, it is unknown whether any record is pending.
+            guard let age = position.age else { continue }
             let duration = min(progress, age)
             let count = departures.count { now - $0.time < duration }
-            // Members of a group that was stopped have gone, too, but came before the last progress.
-            let visits = departures.count { arrivals[$0.member].map { $0 < duration } ?? false }
+            // Count only members that joined after the last progress, to exclude a group that was simply shut down.
+            let shortLivedMembers = departures.count { arrivals[$0.member].map { $0 < duration } ?? false }
             let cause: Cause
-            if visits >= visitsMin {
+            if shortLivedMembers >= minShortLivedMembers {
                 cause = .departures(0)
-            } else if let reader = place.reader, min(duration, sinceRebalance ?? duration) >= durationMin {
+            } else if let reader = position.reader, min(duration, sinceRebalance ?? duration) >= minDuration {
                 cause = .member(reader)
             } else {
                 continue
             }
-            var standstill = found[cause] ?? GroupStandstill(cause: cause, duration: duration, candidates: [])
-            if case .departures(let known) = standstill.cause { standstill.cause = .departures(max(known, count)) }
-            standstill.duration = min(standstill.duration, duration)
-            standstill.candidates.append(Candidate(partition: place.partition, offset: place.next))
-            found[cause] = standstill
+            var stall = found[cause] ?? GroupStall(cause: cause, duration: duration, candidates: [])
+            if case .departures(let known) = stall.cause { stall.cause = .departures(max(known, count)) }
+            stall.duration = min(stall.duration, duration)
+            stall.candidates.append(Candidate(partition: position.partition, offset: position.next))
+            found[cause] = stall
         }
-        for (cause, standstill) in found {
-            guard let member = standstill.member else { continue }
-            let others = member.assigned.filter { partition in !standstill.candidates.contains { $0.partition == partition } }
-            found[cause]?.readsElsewhere = others.contains { history.progress[$0].map { $0 < durationMin } ?? false }
+        for (cause, stall) in found {
+            guard let member = stall.member else { continue }
+            let others = member.assigned.filter { partition in !stall.candidates.contains { $0.partition == partition }
+            }
+            found[cause]?.readsElsewhere = others.contains {
+                history.timeSinceProgress[$0].map { $0 < minDuration } ?? false
+            }
         }
-        return found.values.sorted { ($1.duration, $0.candidates[0].partition) < ($0.duration, $1.candidates[0].partition) }
+        return found.values.sorted {
+            ($1.duration, $0.candidates[0].partition) < ($0.duration, $1.candidates[0].partition)
+        }
     }
 
     /// The member that commits nothing.
@@ -91,35 +105,38 @@ package struct GroupStandstill: Sendable {
         return member
     }
 
-    /// How to go on behind a record that fails, for a terminal. Only the log of the member knows which one it is.
+    /// CLI advice on skipping a failing record. Only the member's own log can identify that record.
     package func advice(for group: String) -> String {
-        let place =
-            candidates.count == 1 ? "\(candidates[0].partition.topic):\(candidates[0].partition.partition)" : "TOPIC:PARTITION"
+        let position =
+            candidates.count == 1
+            ? "\(candidates[0].partition.topic):\(candidates[0].partition.partition)" : "TOPIC:PARTITION"
         return
-            "if a log names a record that fails, go on behind it before the members restart: martlet group reset \(group.shellWord) \(place) "
+            "if a log names a record that fails, go on behind it before the members restart: martlet group reset \(group.shellWord) \(position) "
             + "--to-offset OFFSET --fence --execute, where OFFSET is the one after the record"
     }
 
-    /// The cause and what helps, for a terminal.
+    /// The cause and remedy, for terminal output.
     package var text: String {
         let time = TimeExpression.text(duration)
         let names = candidates.prefix(5).map { "\($0.partition) offset \($0.offset)" }.joined(separator: ", ")
         let more = candidates.count > 5 ? " and \(candidates.count - 5) more" : ""
-        let place = "\(candidates.count == 1 ? "" : "one of ")\(names)\(more), or soon after"
+        let position = "\(candidates.count == 1 ? "" : "one of ")\(names)\(more), or soon after"
         switch cause {
         case .member(let member):
             let nothing = readsElsewhere ? "nothing there" : "nothing"
-            return "\(member.clientId) at \(member.address) has committed \(nothing) for \(time), though records wait; it may hang "
-                + "at \(place); see its log, and restart it"
+            return
+                "\(member.clientId) at \(member.address) has committed \(nothing) for \(time), though records wait; it may hang "
+                + "at \(position); see its log, and restart it"
         case .departures(let count):
-            return "\(count) members have gone within \(time), and none has come further; they may fail at \(place); see their "
+            return
+                "\(count) members have gone within \(time), and none has come further; they may fail at \(position); see their "
                 + "logs"
         }
     }
 }
 
 extension DescribedMember {
-    /// Kafka writes a slash before it.
+    /// The host without the leading slash that Kafka adds.
     package var address: String { host.hasPrefix("/") ? String(host.dropFirst()) : host }
 }
 

@@ -10,13 +10,14 @@ package struct NodeMetric {
     package var labels: [String: String] = [:]
     package var value: Double
 
-    package init(_ node: NodeId, _ entry: ConfigEntry) {
-        self.init(node, entry.name, entry.value.flatMap { Double($0) } ?? 0)
+    package init(_ node: NodeId, entry: ConfigEntry) {
+        self.init(node, series: entry.name, value: entry.value.flatMap { Double($0) } ?? 0)
     }
 
     /// `series` is the name with its labels.
-    package init(_ node: NodeId, _ series: String, _ value: Double) {
-        (self.node, self.value) = (node, value)
+    package init(_ node: NodeId, series: String, value: Double) {
+        self.node = node
+        self.value = value
         guard let brace = series.firstIndex(of: "{") else {
             name = series
             return
@@ -25,7 +26,8 @@ package struct NodeMetric {
         labels = NodeMetric.labels(series[series.index(after: brace)...].dropLast())
     }
 
-    /// Reads labels such as `group="a",topic="b"`, where a backslash stands before a quotation mark or another backslash in a value.
+    /// Reads labels such as `group="a",topic="b"`, where a backslash stands before a quotation mark or another
+    /// backslash in a value.
     package static func labels(_ text: some StringProtocol) -> [String: String] {
         var labels: [String: String] = [:]
         var rest = String(text).unicodeScalars[...]

@@ -1,6 +1,6 @@
-// What is wrong with a cluster: one list for `cluster health`, `doctor` and the console.
+// Computes the list of cluster problems shared by `cluster health`, `doctor` and the console.
 //
-// A new entry is a line of `checks`. If a single metric of a broker tells it, it is a line of `MetricCheck.all`.
+// To add a check, extend `checks`, or `MetricCheck.all` if it depends on a single broker metric.
 
 package import Basics
 package import Client
@@ -9,33 +9,37 @@ import WireProtocol
 
 package struct ClusterCondition: Sendable {
     private static let checks: [@Sendable (ClusterCondition) -> [ClusterProblem]] = [
-        { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.silentVoters }, { $0.refusedWrites },
+        { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.silentVoters },
+        { $0.refusedWrites },
         { $0.missingReplicas }, { $0.nodeProblems },
     ]
 
     package var nodes: [NodeInfo]
-    /// Why it is unknown, if no leader of the quorum describes it.
+    /// The metadata quorum's state, or the error if no leader described it.
     package var quorum: Result<QuorumDescription, ClientError>
-    package var partitions: MissingPartitions
+    package var partitions: UnhealthyPartitions
     package var reports: [NodeReport]
     package let metrics: [NodeMetric]
 
-    /// With nil for `partitions`, the metrics of the brokers count them.
+    /// If `partitions` is nil, the counts are taken from broker metrics.
     package init(
-        nodes: [NodeInfo], quorum: Result<QuorumDescription, ClientError>, partitions: MissingPartitions? = nil,
+        nodes: [NodeInfo], quorum: Result<QuorumDescription, ClientError>, partitions: UnhealthyPartitions? = nil,
         reports: [NodeReport] = [], metrics: [NodeMetric]? = nil
     ) {
-        (self.nodes, self.quorum, self.reports) = (nodes, quorum, reports)
+        self.nodes = nodes
+        self.quorum = quorum
+        self.reports = reports
         self.metrics = metrics ?? reports.flatMap(\.values)
-        self.partitions = partitions ?? MissingPartitions(self.metrics)
+        self.partitions = partitions ?? UnhealthyPartitions(self.metrics)
     }
 
-    /// Asks all brokers. The number of requests does not depend on that of topics.
-    package init(_ client: some WaitingClient) throws(ClientError) {
-        let nodes: [NodeInfo] = try client.ask { $0.describeNodes(completion: $1) }
+    /// Queries all brokers. The number of requests is independent of the number of topics.
+    package init(_ client: some BlockingClient) throws(ClientError) {
+        let nodes: [NodeInfo] = try client.perform { $0.describeNodes(completion: $1) }
         let alive = nodes.alive
-        // Both at once: without a leader of the quorum the second one takes its time.
-        let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call(within: .seconds(5)) {
+        // Run both concurrently, because describing a leaderless quorum is slow.
+        let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call(within: .seconds(5))
+        {
             admin, done in
             var reports: [NodeReport]?
             var quorum: Result<QuorumDescription, ClientError>?
@@ -54,10 +58,11 @@ package struct ClusterCondition: Sendable {
 
     /// All problems, the most severe first.
     package var problems: [ClusterProblem] {
-        // What several nodes report of the cluster is there once.
+        // Deduplicate cluster-wide problems that several nodes report.
         var texts: Set<String> = []
         let found = ClusterCondition.checks.flatMap { $0(self) }.filter { texts.insert($0.text).inserted }
-        return found.enumerated().sorted { ($1.element.severity, $0.offset) < ($0.element.severity, $1.offset) }.map(\.element)
+        return found.enumerated().sorted { ($1.element.severity, $0.offset) < ($0.element.severity, $1.offset) }.map(
+            \.element)
     }
 
     // MARK: The quorum
@@ -65,18 +70,23 @@ package struct ClusterCondition: Sendable {
     private var leaderlessQuorum: [ClusterProblem] {
         // A broker that does not support the request may have a controller.
         guard case .failure(let error) = quorum, !error.isUnsupported else { return [] }
-        guard !error.isMissingRight else {
+        guard !error.isAuthorizationFailure else {
             let text = "the metadata quorum may have problems that you must not see"
-            return [ClusterProblem(.warning, ClusterProblem.hidden, text, remedy: "this needs the right to describe the cluster")]
+            return [
+                ClusterProblem(
+                    .warning, kind: ClusterProblem.hidden, text: text,
+                    remedy: "this needs the right to describe the cluster")
+            ]
         }
-        return [ClusterProblem(.noQuorum, "no-quorum", error.quorumText)]
+        return [ClusterProblem(.noQuorum, kind: "no-quorum", text: error.quorumText)]
     }
 
     private var silentVoters: [ClusterProblem] {
         let silent = (try? quorum.get())?.silentVoters ?? []
         return silent.map { voter in
             ClusterProblem(
-                .degraded, "silent-voter", "voter \(voter) does not follow the leader of the metadata quorum",
+                .degraded, kind: "silent-voter",
+                text: "voter \(voter) does not follow the leader of the metadata quorum",
                 remedy: isFenced(voter) ? nil : "look at the log of that node, and start it")
         }
     }
@@ -88,7 +98,8 @@ package struct ClusterCondition: Sendable {
         let rest = "no leader: nobody can read or write there"
         return [
             ClusterProblem(
-                .offline, "offline-partition", of: partitions.offline, "has \(rest)", "have \(rest)",
+                .offline, kind: "offline-partition", of: partitions.offline, singular: "has \(rest)",
+                plural: "have \(rest)",
                 remedy: "start the brokers with the replicas")
         ]
     }
@@ -98,16 +109,18 @@ package struct ClusterCondition: Sendable {
         guard count > 0 else { return [] }
         return [
             ClusterProblem(
-                .degraded, "few-in-sync",
-                "\(counted(count, "partition refuses", "partitions refuse")) writes with acks=all: too few replicas are in sync")
+                .degraded, kind: "few-in-sync",
+                text:
+                    "\(counted(count, singular: "partition refuses", plural: "partitions refuse")) writes with acks=all: too few replicas are in sync"
+            )
         ]
     }
 
     private var missingReplicas: [ClusterProblem] {
-        partitions.lacking.sorted { $0.key < $1.key }.map { node, lacking in
+        partitions.outOfSync.sorted { $0.key < $1.key }.map { node, lacking in
             let rest = "the replica on broker \(node)"
             return ClusterProblem(
-                .degraded, "under-replicated", of: lacking, "lacks \(rest)", "lack \(rest)",
+                .degraded, kind: "under-replicated", of: lacking, singular: "lacks \(rest)", plural: "lack \(rest)",
                 remedy: isFenced(node) ? nil : "the broker catches up, or its log says why not")
         }
     }
@@ -119,26 +132,29 @@ package struct ClusterCondition: Sendable {
     private var fencedBrokers: [ClusterProblem] {
         nodes.filter(\.isFenced).map { node in
             ClusterProblem(
-                .degraded, "fenced-broker", "broker \(node.broker.id) is down: the controller gets no heartbeats from it",
+                .degraded, kind: "fenced-broker",
+                text: "broker \(node.broker.id) is down: the controller gets no heartbeats from it",
                 remedy: "look at its log, and start it")
         }
     }
 
-    private var nodeProblems: [ClusterProblem] { reports.flatMap(\.problems) + metrics.compactMap { ClusterProblem($0) } }
+    private var nodeProblems: [ClusterProblem] {
+        reports.flatMap(\.problems) + metrics.compactMap { ClusterProblem($0) }
+    }
 }
 
 extension ClusterProblem {
-    /// The kind of what a client lacks the right to know.
+    /// The problem kind for state that the client is not authorized to see.
     package static let hidden = "hidden"
 }
 
 extension QuorumDescription {
     /// A voter that has not fetched for this time counts as silent.
-    private static let silenceMax = Duration.seconds(10)
+    private static let maxTimeSinceFetch = Duration.seconds(10)
 
     package var silentVoters: [NodeId] {
         replicas.filter { replica in
-            replica.isVoter && (silence(replica).map { $0 > QuorumDescription.silenceMax } ?? true)
+            replica.isVoter && (timeSinceLastFetch(replica).map { $0 > QuorumDescription.maxTimeSinceFetch } ?? true)
         }.map(\.node)
     }
 }
@@ -153,11 +169,12 @@ extension ClientError {
         return [.notLeaderOrFollower, .leaderNotAvailable, .notController, .requestTimedOut].contains(code)
     }
 
-    /// Whether the broker has refused a request since the user lacks a right.
-    package var isMissingRight: Bool {
+    /// Whether the broker denied the request because the user lacks a permission.
+    package var isAuthorizationFailure: Bool {
         guard case .refused(let code, _) = self else { return false }
         return [
-            .topicAuthorizationFailed, .groupAuthorizationFailed, .clusterAuthorizationFailed, .transactionalIdAuthorizationFailed,
+            .topicAuthorizationFailed, .groupAuthorizationFailed, .clusterAuthorizationFailed,
+            .transactionalIdAuthorizationFailed,
         ].contains(code)
     }
 }

@@ -5,9 +5,9 @@ import Client
 
 package struct ClusterProblem: Hashable, Sendable {
     package enum Severity: Int, Comparable, Sendable {
-        /// The cluster is healthy in spite of it.
+        /// The cluster is still considered healthy.
         case warning
-        /// Something is missing, and clients can work.
+        /// The cluster is impaired, but clients can work.
         case degraded
         /// Some records cannot be written or read.
         case offline
@@ -20,35 +20,44 @@ package struct ClusterProblem: Hashable, Sendable {
     package var severity: Severity
     /// A stable name for programs, such as `offline-partition`.
     package var kind: String
-    /// What is wrong, without a full stop.
+    /// The problem description, without a final period.
     package var text: String
-    /// What helps; nil if another problem of the list says it.
+    /// How to fix it. Nil if another listed problem gives the remedy.
     package var remedy: String?
     /// The partitions, if the problem is one of partitions and their names are known.
     package private(set) var partitions: [TopicPartition] = []
-    /// What each of the partitions has or lacks.
-    private var part = ""
+    /// The description that follows a single partition's name.
+    private var partitionText = ""
 
-    package init(_ severity: Severity, _ kind: String, _ text: String, remedy: String? = nil) {
-        (self.severity, self.kind, self.text, self.remedy) = (severity, kind, text, remedy)
+    package init(_ severity: Severity, kind: String, text: String, remedy: String? = nil) {
+        self.severity = severity
+        self.kind = kind
+        self.text = text
+        self.remedy = remedy
     }
 
-    /// A problem of partitions. `one` and `many` say what a partition, or several, have or lack.
+    /// Creates a problem that affects partitions. `singular` and `plural` are the descriptions for one and for several
+    /// partitions.
     package init(
-        _ severity: Severity, _ kind: String, of found: MissingPartitions.Group, _ one: String, _ many: String, remedy: String?
+        _ severity: Severity, kind: String, of found: UnhealthyPartitions.Group, singular: String, plural: String,
+        remedy: String?
     ) {
         let name = found.count == 1 ? found.names.first.map { "\($0)" } : nil
-        let text = name.map { "\($0) \(one)" } ?? counted(found.count, "partition \(one)", "partitions \(many)")
-        self.init(severity, kind, text, remedy: remedy)
-        (partitions, part) = (found.names, one)
+        let text =
+            name.map { "\($0) \(singular)" }
+            ?? counted(found.count, singular: "partition \(singular)", plural: "partitions \(plural)")
+        self.init(severity, kind: kind, text: text, remedy: remedy)
+        partitions = found.names
+        partitionText = singular
     }
 
-    /// The problem of each partition, if it is one of several; otherwise the problem itself.
-    package var single: [ClusterProblem] {
+    /// Splits a multi-partition problem into one per partition. Other problems are returned unchanged.
+    package var perPartition: [ClusterProblem] {
         guard partitions.count > 1 else { return [self] }
         return partitions.map { partition in
             var problem = self
-            (problem.text, problem.partitions) = ("\(partition) \(part)", [partition])
+            problem.text = "\(partition) \(partitionText)"
+            problem.partitions = [partition]
             return problem
         }
     }
@@ -56,7 +65,7 @@ package struct ClusterProblem: Hashable, Sendable {
     /// The problem with its remedy in one line, for a terminal.
     package var line: String { text + (remedy.map { "; \($0)" } ?? "") }
 
-    /// The same as sentences.
+    /// The problem and remedy as full sentences.
     package var sentences: String {
         [text, remedy].compactMap { $0 }.map { $0.prefix(1).uppercased() + $0.dropFirst() + "." }.joined(separator: " ")
     }

@@ -1,5 +1,5 @@
-// What is wrong with a broker, by its own report: whether its log directories accept records, its logs are complete, and clients
-// can connect. A new check of a metric is a line of `all`.
+// Health checks based on a broker's own report: whether its log directories accept records, its logs are complete and
+// clients can connect. Add new metric checks to `MetricCheck.all`.
 
 import Basics
 import Client
@@ -9,12 +9,12 @@ private struct MetricCheck: Sendable {
     var metric: String
     var severity: ClusterProblem.Severity
     var kind: String
-    /// Who has the problem; the broker if it is nil.
+    /// The affected entity, or nil for the broker.
     var subject: String?
-    /// The problem, after its subject. A label in braces stands for its value, `{value}` for that of the metric, and `{time}`
-    /// for that of a metric in seconds. `{s}` is an `s` unless the value is 1.
+    /// The problem, after its subject. A label in braces stands for its value, `{value}` for that of the metric, and
+    /// `{time}` for that of a metric in seconds. `{s}` is an `s` unless the value is 1.
     var text: String
-    /// What helps, with the same words in braces.
+    /// How to fix it. Supports the same placeholders as `text`.
     var remedy: String?
     var applies: @Sendable (Double) -> Bool = { $0 > 0 }
 
@@ -33,7 +33,8 @@ private struct MetricCheck: Sendable {
             text: "has lost records of {partition} at the offsets {offsets}", remedy: "see the log of the broker"),
         MetricCheck(
             metric: "martlet_late_transactions", severity: .warning, kind: "late-transaction",
-            text: "has {value} partition{s} with a hanging transaction", remedy: "`martlet transaction find-hanging` names them"),
+            text: "has {value} partition{s} with a hanging transaction",
+            remedy: "`martlet transaction find-hanging` names them"),
         MetricCheck(
             metric: certificateMetric, severity: .degraded, kind: "expired-certificate",
             text: "has an expired certificate on the listener {listener}: clients cannot connect",
@@ -42,33 +43,37 @@ private struct MetricCheck: Sendable {
             metric: certificateMetric, severity: .warning, kind: "old-certificate",
             text: "has a certificate on the listener {listener} that expires in {value} day{s}",
             remedy: "replace the file, and send SIGHUP", applies: { (0...30).contains($0) }),
-        // Each node with the present release reports it in the same words.
+        // Every upgraded node reports identical text, so duplicates collapse.
         MetricCheck(
             metric: "martlet_feature_waiting", severity: .warning, kind: "waiting-feature", subject: "the cluster",
             text: "does not offer {feature} until {until}",
             remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
         MetricCheck(
-            metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves", subject: "the balance",
-            text: "cannot make {value} move{s} away from lost or drained brokers", remedy: "`martlet cluster balance` says why"),
+            metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves",
+            subject: "the balance",
+            text: "cannot make {value} move{s} away from lost or drained brokers",
+            remedy: "`martlet cluster balance` says why"),
         MetricCheck(
             metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
             text: "has been unable to {operation} of {topic} for {time}", remedy: "the broker's log has the cause",
-            // A failover takes less.
+            // A normal failover is shorter than this.
             applies: { $0 >= 10 }),
         MetricCheck(
             metric: "martlet_delayed_lateness_seconds", severity: .degraded, kind: "late-records",
             text: "has delayed records that are due for {time}",
-            remedy: "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
+            remedy:
+                "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
             applies: { $0 >= 60 }),
         MetricCheck(
             metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
             text: "has a problem with the bucket: {cause}", remedy: "{remedy}",
-            // A request that fails once is repeated.
+            // Allow time for a failed request to be retried.
             applies: { $0 >= 3 }),
         MetricCheck(
             metric: "martlet_bucket_missing_records", severity: .degraded, kind: "missing-objects",
             text: "finds {value} record{s} of topic {topic} neither on its disk nor in the bucket",
-            remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"),
+            remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"
+        ),
         MetricCheck(
             metric: "martlet_bucket_lateness_seconds", severity: .degraded, kind: "late-uploads",
             text: "is {time} late with the uploads of topic {topic}: a restore would miss more, and the disk fills",
@@ -79,48 +84,58 @@ private struct MetricCheck: Sendable {
             text: "cannot upload {value} record{s} of topic {topic}, because its copy is damaged",
             remedy: "its log names the partition: make another replica the leader, which then uploads its copy"),
         MetricCheck(
-            metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects", subject: "the bucket",
+            metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects",
+            subject: "the bucket",
             text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
             remedy: "stop the copy or give it another rsm.config.key.prefix; the leader's log names the objects"),
         MetricCheck(
             metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
             text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
         MetricCheck(
-            metric: ClusterProblem.standstillMetric, severity: .warning, kind: ClusterProblem.standstill, subject: "group {group}",
+            metric: ClusterProblem.groupStallMetric, severity: .warning, kind: ClusterProblem.groupStall,
+            subject: "group {group}",
             text: "has committed nothing of topic {topic} for {time}, though records wait",
             remedy: "see `martlet group explain {group}`",
             // Some groups commit once a minute.
             applies: { $0 >= 120 }),
         MetricCheck(
-            metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready", subject: "group {group}",
-            text: "has had no tasks for {time} because of {reason}", remedy: "`martlet group explain {group}` names the topics",
-            // Internal topics take a moment.
+            metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready",
+            subject: "group {group}",
+            text: "has had no tasks for {time} because of {reason}",
+            remedy: "`martlet group explain {group}` names the topics",
+            // Allow time for internal topics to be created.
             applies: { $0 >= 30 }),
         MetricCheck(
-            metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill", subject: "group {group}",
+            metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill",
+            subject: "group {group}",
             text:
                 "gives its members nothing of topic {topic}: it has as many failed records as it may have, and all wait for their "
                 + "next try",
             remedy: "`martlet group explain {group}` says until when; shorter martlet.share.retry.delays avoid it",
-            // A shorter one is over before anybody has read of it.
+            // A shorter stall would end before an operator could read the warning.
             applies: { $0 >= 30 }),
         MetricCheck(
-            metric: "martlet_share_unwritten_dead_letters", severity: .degraded, kind: ClusterProblem.unwrittenLetters,
-            subject: "group {group}", text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
+            metric: "martlet_share_unwritten_dead_letters", severity: .degraded,
+            kind: ClusterProblem.unwrittenDeadLetters,
+            subject: "group {group}",
+            text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
             remedy: "`martlet group explain {group}` says why"),
         MetricCheck(
-            metric: "martlet_share_failed_without_dead_letters", severity: .warning, kind: "lost-jobs", subject: "group {group}",
-            text: "has given up {value} record{s} of topic {topic} after the last delivery, and has no topic for dead letters",
+            metric: "martlet_share_failed_without_dead_letters", severity: .warning, kind: "lost-jobs",
+            subject: "group {group}",
+            text:
+                "has given up {value} record{s} of topic {topic} after the last delivery, and has no topic for dead letters",
             remedy:
                 "`martlet group explain {group}` names them; `martlet group set {group} errors.deadletterqueue.topic.name=dlq.NAME` keeps the next"
         ),
     ]
 
-    /// Returns `text` with the values of `metric` for the words in braces, in a command as words of a shell.
-    func fill(_ text: String, _ metric: NodeMetric, isCommand: Bool = false) -> String {
-        var text = text.replacing("{value}", with: "\(Int(metric.value))").replacing("{s}", with: metric.value == 1 ? "" : "s")
+    /// Replaces the placeholders in `text` with values from `metric`. Shell-quotes labels if `isCommand` is set.
+    func fill(_ text: String, metric: NodeMetric, isCommand: Bool = false) -> String {
+        var text = text.replacing("{value}", with: "\(Int(metric.value))").replacing(
+            "{s}", with: metric.value == 1 ? "" : "s")
         text = text.replacing("{time}", with: TimeExpression.text(.seconds(metric.value)))
-        // Last, since names may contain anything.
+        // Substitute labels last, because their values may look like placeholders.
         for (label, value) in metric.labels.sorted(by: { $0.key < $1.key }) {
             text = text.replacing("{\(label)}", with: isCommand && label != "remedy" ? value.shellWord : value)
         }
@@ -129,37 +144,40 @@ private struct MetricCheck: Sendable {
 }
 
 extension ClusterProblem {
-    package static let standstillMetric = "martlet_group_standstill_seconds"
-    /// The kind of the problem that a group makes no progress.
-    package static let standstill = "group-standstill"
-    /// The kind of the problem that dead letters cannot be written.
-    package static let unwrittenLetters = "unwritten-dead-letters"
+    package static let groupStallMetric = "martlet_group_standstill_seconds"
+    /// The problem kind for a stalled group.
+    package static let groupStall = "group-standstill"
+    /// The problem kind for dead letters that cannot be written.
+    package static let unwrittenDeadLetters = "unwritten-dead-letters"
 
     /// Returns nil if the metric indicates no problem.
     package init?(_ metric: NodeMetric) {
-        guard let check = MetricCheck.all.first(where: { $0.metric == metric.name && $0.applies(metric.value) }) else { return nil }
+        guard let check = MetricCheck.all.first(where: { $0.metric == metric.name && $0.applies(metric.value) }) else {
+            return nil
+        }
         self.init(
-            check.severity, check.kind, check.fill("\(check.subject ?? "broker \(metric.node)") \(check.text)", metric),
-            remedy: check.remedy.map { check.fill($0, metric, isCommand: true) })
+            check.severity, kind: check.kind,
+            text: check.fill("\(check.subject ?? "broker \(metric.node)") \(check.text)", metric: metric),
+            remedy: check.remedy.map { check.fill($0, metric: metric, isCommand: true) })
     }
 
-    fileprivate static func silence(of report: NodeReport) -> [ClusterProblem] {
-        guard let failure = report.failure, !failure.isUnsupported, !failure.isMissingRight else { return [] }
+    fileprivate static func reportFailures(of report: NodeReport) -> [ClusterProblem] {
+        guard let failure = report.failure, !failure.isUnsupported, !failure.isAuthorizationFailure else { return [] }
         let text = "broker \(report.node) does not report its log directories: \(failure)"
-        return [ClusterProblem(.degraded, "silent-broker", text)]
+        return [ClusterProblem(.degraded, kind: "silent-broker", text: text)]
     }
 
-    fileprivate static func folders(of report: NodeReport) -> [ClusterProblem] {
-        report.folders.filter { $0.failure != nil }.map { folder in
-            let text = "log directory \(folder.path) of broker \(report.node) is offline"
-            return ClusterProblem(.degraded, "offline-folder", text, remedy: "see the log of the broker")
+    fileprivate static func directories(of report: NodeReport) -> [ClusterProblem] {
+        report.directories.filter { $0.failure != nil }.map { directory in
+            let text = "log directory \(directory.path) of broker \(report.node) is offline"
+            return ClusterProblem(.degraded, kind: "offline-folder", text: text, remedy: "see the log of the broker")
         }
     }
 }
 
 extension NodeReport {
-    package var values: [NodeMetric] { metrics.map { NodeMetric(node, $0) } }
+    package var values: [NodeMetric] { metrics.map { NodeMetric(node, entry: $0) } }
 
-    /// What the metrics do not tell.
-    var problems: [ClusterProblem] { ClusterProblem.silence(of: self) + ClusterProblem.folders(of: self) }
+    /// Problems that metrics do not reveal.
+    var problems: [ClusterProblem] { ClusterProblem.reportFailures(of: self) + ClusterProblem.directories(of: self) }
 }

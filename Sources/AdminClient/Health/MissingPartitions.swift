@@ -1,10 +1,10 @@
-// Partitions without a leader, and those without all of their replicas: from the list of topics, which has their names, or from the
-// metrics of brokers, which count them for less.
+// Finds offline and under-replicated partitions, either by name from topic metadata or, more cheaply, as counts from
+// broker metrics.
 
 package import Basics
 package import Client
 
-package struct MissingPartitions: Sendable {
+package struct UnhealthyPartitions: Sendable {
     package struct Group: Hashable, Sendable {
         package var count = 0
         /// Empty if only their number is known.
@@ -18,11 +18,11 @@ package struct MissingPartitions: Sendable {
 
     package private(set) var offline = Group()
     /// Partitions with a leader whose replica on a broker is not in sync, by that broker.
-    package private(set) var lacking: [NodeId: Group] = [:]
-    /// Partitions with a leader that lack a replica. Not known by metrics.
+    package private(set) var outOfSync: [NodeId: Group] = [:]
+    /// The number of under-replicated partitions that have a leader. Not available from metrics.
     package private(set) var underReplicatedCount = 0
 
-    package init(_ topics: [TopicInfo], _ reassignments: [OngoingReassignment]) {
+    package init(_ topics: [TopicInfo], reassignments: [OngoingReassignment]) {
         let adding = Dictionary(reassignments.map { ($0.partition, $0.adding) }) { first, _ in first }
         for topic in topics {
             for info in topic.partitions {
@@ -34,7 +34,7 @@ package struct MissingPartitions: Sendable {
                 let missing = missingReplicas(info.replicas, inSync: info.inSync, adding: adding[partition] ?? [])
                 if !missing.isEmpty { underReplicatedCount += 1 }
                 for node in missing {
-                    lacking[node, default: Group()].add(partition)
+                    outOfSync[node, default: Group()].add(partition)
                 }
             }
         }
@@ -47,8 +47,10 @@ package struct MissingPartitions: Sendable {
             switch metric.name {
             case "martlet_partitions_offline": offline.count = max(offline.count, count)
             case "martlet_replicas_missing":
-                guard count > 0, let node = metric.labels["broker"].flatMap({ Int32($0) }).map({ NodeId($0) }) else { continue }
-                lacking[node, default: Group()].count = max(lacking[node]?.count ?? 0, count)
+                guard count > 0, let node = metric.labels["broker"].flatMap({ Int32($0) }).map({ NodeId($0) }) else {
+                    continue
+                }
+                outOfSync[node, default: Group()].count = max(outOfSync[node]?.count ?? 0, count)
             default: continue
             }
         }

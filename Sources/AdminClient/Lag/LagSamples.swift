@@ -1,4 +1,4 @@
-// The offsets of a group at earlier moments, for its rates.
+// Keeps recent samples of a group's offsets to compute read and write rates.
 
 package import Basics
 
@@ -9,14 +9,14 @@ package struct LagSamples: Sendable {
     }
 
     private static let window: Duration = .seconds(60)
-    private static let partitionsMax = 2000
+    private static let maxPartitions = 2000
 
-    /// The shortest time between two samples, and for a rate. Consumers commit every few seconds, so in a shorter time their rate
-    /// would often be 0.
-    private let intervalMin: Duration
+    /// The shortest time between two samples, and for a rate. Consumers commit every few seconds, so in a shorter time
+    /// their rate would often be 0.
+    private let minInterval: Duration
     private var samples: [Sample] = []
 
-    package init(intervalMin: Duration = .zero) { self.intervalMin = intervalMin }
+    package init(minInterval: Duration = .zero) { self.minInterval = minInterval }
 
     package var last: Instant? { samples.last?.at }
 
@@ -25,14 +25,14 @@ package struct LagSamples: Sendable {
 
     /// Adds the rates since the oldest sample to `partitions`, and keeps their offsets.
     package mutating func addRates(to partitions: inout [GroupLagReport.Partition], at now: Instant) {
-        guard partitions.count <= LagSamples.partitionsMax else { return }
+        guard partitions.count <= LagSamples.maxPartitions else { return }
         expire(at: now)
         let first = samples.first
-        if samples.isEmpty || now - samples[samples.count - 1].at >= intervalMin {
+        if samples.isEmpty || now - samples[samples.count - 1].at >= minInterval {
             let positions = Dictionary(partitions.map { ($0.partition, $0.position) }) { first, _ in first }
             samples.append(Sample(at: now, positions: positions))
         }
-        guard let first, now > first.at, now - first.at >= intervalMin else { return }
+        guard let first, now > first.at, now - first.at >= minInterval else { return }
         let seconds = Double((now - first.at).wholeMilliseconds) / 1000
         guard seconds > 0 else { return }
         for index in partitions.indices {

@@ -1,4 +1,4 @@
-// Access rules (ACLs).
+// Lists, creates and deletes ACLs.
 
 package import Access
 import Basics
@@ -6,26 +6,30 @@ package import Client
 import WireProtocol
 
 extension Admin {
-    package func listRules(_ filter: AccessFilter, completion: @escaping ResultHandler<[AccessRule]>) {
+    package func listAcls(_ filter: AccessFilter, completion: @escaping ResultHandler<[AccessRule]>) {
         send(filter.request, to: .any, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("the access rules", response.errorMessage)
+            try response.errorCode.check("the access rules", message: response.errorMessage)
             return AccessRule.rules(response)
         }
     }
 
     /// Creates the rules that do not exist yet.
-    package func createRules(_ rules: [AccessRule], completion: @escaping ResultHandler<Void>) {
+    package func createAcls(_ rules: [AccessRule], completion: @escaping ResultHandler<Void>) {
         let request = CreateAclsRequest { $0.creations = rules.map(\.creation) }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            for (rule, result) in zip(rules, response.results) { try result.errorCode.check("\(rule)", result.errorMessage) }
+            for (rule, result) in zip(rules, response.results) {
+                try result.errorCode.check("\(rule)", message: result.errorMessage)
+            }
         }
     }
 
     /// Deletes the rules that match a filter, and returns them.
-    package func deleteRules(_ filters: [AccessFilter], completion: @escaping ResultHandler<[AccessRule]>) {
+    package func deleteAcls(_ filters: [AccessFilter], completion: @escaping ResultHandler<[AccessRule]>) {
         let request = DeleteAclsRequest { $0.filters = filters.map(\.deletion) }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            for result in response.filterResults { try result.errorCode.check("the access rules", result.errorMessage) }
+            for result in response.filterResults {
+                try result.errorCode.check("the access rules", message: result.errorMessage)
+            }
             return AccessRule.rules(response)
         }
     }
@@ -39,7 +43,10 @@ extension Admin {
     }
 
     private static func policy(_ entries: [ConfigEntry]) -> AccessPolicy {
-        let users = (entries["super.users"] ?? "").split(separator: ";").compactMap { Principal($0.drop(while: \.isWhitespace)) }
-        return AccessPolicy(superUsers: Set(users), allowsWithoutRules: entries["allow.everyone.if.no.acl.found"] == "true")
+        let users = (entries["super.users"] ?? "").split(separator: ";").compactMap {
+            Principal($0.drop(while: \.isWhitespace))
+        }
+        return AccessPolicy(
+            superUsers: Set(users), allowsWithoutRules: entries["allow.everyone.if.no.acl.found"] == "true")
     }
 }

@@ -15,7 +15,9 @@ extension Admin {
     /// Returns the cluster's id, controller and brokers from the metadata.
     package func describeCluster(completion: @escaping ResultHandler<ClusterDescription>) {
         withMetadata(orFail: completion) {
-            completion(.success(ClusterDescription(clusterId: $0.clusterId ?? "", controller: $0.controller, brokers: $0.brokers)))
+            completion(
+                .success(
+                    ClusterDescription(clusterId: $0.clusterId ?? "", controller: $0.controller, brokers: $0.brokers)))
         }
     }
 }

@@ -57,15 +57,19 @@ package struct DescribedGroup: Hashable, Sendable {
 
 extension Admin {
     /// Returns all groups of the cluster, sorted by id. `states` and `types` filter them unless they are empty.
-    package func listGroups(states: [String] = [], types: [String] = [], completion: @escaping ResultHandler<[ListedGroup]>) {
+    package func listGroups(
+        states: [String] = [], types: [String] = [], completion: @escaping ResultHandler<[ListedGroup]>
+    ) {
         let request = ListGroupsRequest {
             $0.statesFilter = states
             $0.typesFilter = types
         }
-        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.id, completion)) { response, node in
+        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.id, completion: completion)) {
+            response, node in
             response.groups.map {
                 ListedGroup(
-                    id: $0.groupId, type: $0.groupType, protocolType: $0.protocolType, state: $0.groupState, coordinator: node)
+                    id: $0.groupId, type: $0.groupType, protocolType: $0.protocolType, state: $0.groupState,
+                    coordinator: node)
             }
         }
     }
@@ -83,17 +87,21 @@ extension Admin {
         }
     }
 
-    private func describeClassicGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
+    private func describeClassicGroup(
+        _ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>
+    ) {
         let request = DescribeGroupsRequest { $0.groups = [coordinator.key] }
         let code: (DescribeGroupsResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         coordinator.send(request, deadline: deadline, code: code) { result in
             if case .success(let response) = result, response.groups.first.map(isMissing) ?? false {
                 return describeShareGroup(coordinator) { found in
                     if case .success = found { return completion(found) }
-                    describeStreamsGroup(coordinator) { completion($0 ?? describedClassic(result, coordinator)) }
+                    describeStreamsGroup(coordinator) {
+                        completion($0 ?? describedClassic(result, coordinator: coordinator))
+                    }
                 }
             }
-            completion(describedClassic(result, coordinator))
+            completion(describedClassic(result, coordinator: coordinator))
         }
     }
 
@@ -103,11 +111,13 @@ extension Admin {
     }
 
     private func describedClassic(
-        _ result: Result<DescribeGroupsResponse, ClientError>, _ coordinator: CoordinatorClient
+        _ result: Result<DescribeGroupsResponse, ClientError>, coordinator: CoordinatorClient
     ) -> Result<DescribedGroup, ClientError> {
-        result.reading { response throws(ClientError) in
-            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(coordinator.key)'", nil) }
-            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
+        result.tryMap { response throws(ClientError) in
+            guard let group = response.groups.first else {
+                throw .refused(.groupIdNotFound, subject: "group '\(coordinator.key)'", message: nil)
+            }
+            try group.errorCode.check("group '\(coordinator.key)'", message: group.errorMessage)
             return DescribedGroup(group)
         }
     }
@@ -115,8 +125,11 @@ extension Admin {
     /// Deletes an empty group with its offsets.
     package func deleteGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
         let request = DeleteGroupsRequest { $0.groupsNames = [coordinator.key] }
-        send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
-            if let item = response.results.first { try item.errorCode.check("group '\(coordinator.key)'", item.errorMessage) }
+        send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) {
+            response throws(ClientError) in
+            if let item = response.results.first {
+                try item.errorCode.check("group '\(coordinator.key)'", message: item.errorMessage)
+            }
         }
     }
 }
@@ -144,7 +157,8 @@ extension DescribedGroup {
             let assignment = try? ConsumerProtocolAssignment(prefixed: member.memberAssignment)
             return DescribedMember(
                 id: member.memberId, instanceId: member.groupInstanceId, clientId: member.clientId,
-                host: member.clientHost, subscription: subscription?.topics ?? [], assigned: assignment?.flat.sorted() ?? [])
+                host: member.clientHost, subscription: subscription?.topics ?? [],
+                assigned: assignment?.flat.sorted() ?? [])
         }
     }
 }
@@ -156,11 +170,11 @@ extension ConsumerGroupDescribeResponse.Assignment {
 }
 
 extension ListedGroup {
-    /// Whether the group has only the marks of a dead-letter topic. Groups of consumers have a protocol type.
-    package var hasMarks: Bool { protocolType.isEmpty && RedriveGroup.topic(of: id) != nil }
+    /// Whether the group only stores a dead-letter topic's redrive progress. Real consumer groups have a protocol type.
+    package var isRedriveGroup: Bool { protocolType.isEmpty && RedriveGroup.topic(of: id) != nil }
 }
 
 extension DescribedGroup {
-    /// The dead-letter topic whose marks the group has; nil for groups of consumers.
-    package var markedTopic: String? { protocolType.isEmpty && members.isEmpty ? RedriveGroup.topic(of: id) : nil }
+    /// The dead-letter topic whose redrive progress this group stores. Nil for real consumer groups.
+    package var redriveTopic: String? { protocolType.isEmpty && members.isEmpty ? RedriveGroup.topic(of: id) : nil }
 }

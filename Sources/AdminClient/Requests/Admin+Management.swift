@@ -1,5 +1,6 @@
-// RabbitMQ's management API through a connection of Kafka's protocol, so that commands and the console need no other address or login
-// (Docs/decisions/0006). Reading needs DESCRIBE_CONFIGS on the cluster, and all else ALTER_CONFIGS.
+// Tunnels RabbitMQ's management API through a Kafka connection, so that the CLI and console need no second address or
+// credentials (Docs/decisions/0006). Reads require DESCRIBE_CONFIGS on the cluster; everything else requires
+// ALTER_CONFIGS.
 
 package import Bytes
 import Channel
@@ -12,23 +13,25 @@ package struct ManagementCall: Sendable {
         case get = "GET", put = "PUT", post = "POST", delete = "DELETE"
     }
 
-    /// The properties that a published message may have. The API would leave out others without a word.
+    /// The properties that a published message may have. The API silently ignores others.
     package static let propertyNames = [
-        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
+        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration",
+        "message_id",
         "timestamp", "type", "user_id", "app_id",
     ]
-    /// A broker reads 1 MiB of such a request.
-    fileprivate static let bodyMax = 1_000_000
+    /// Keeps the request under the broker's 1 MiB limit.
+    fileprivate static let maxBody = 1_000_000
 
     package let method: Method
     package let target: String
     package let body: String
 
-    /// `path` is what follows `/api`, in its parts.
-    package init(_ method: Method, _ path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
+    /// `path` contains the path segments after `/api`.
+    package init(_ method: Method, path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
         let pairs = query.map { "\($0.name)=\(ManagementCall.encoded($0.value))" }.joined(separator: "&")
         target = path.map(ManagementCall.encoded).joined(separator: "/") + (pairs.isEmpty ? "" : "?" + pairs)
-        (self.method, self.body) = (method, body?.text ?? "")
+        self.method = method
+        self.body = body?.text ?? ""
     }
 
     private static func encoded(_ text: String) -> String {
@@ -39,27 +42,30 @@ package struct ManagementCall: Sendable {
         }.joined()
     }
 
-    /// `completion` gets the status and, after a blank, the body.
+    /// `completion` receives the status code, a space and the body.
     fileprivate func send(by admin: Admin, completion: @escaping ResultHandler<String>) {
         let resource = ConfigResource.amqp("\(method.rawValue) \(target)")
         guard method != .get else {
             return admin.describeConfigs(resource) { completion($0.map { $0.compactMap(\.value).joined() }) }
         }
-        let pieces = body.wirePieces.map { piece in IncrementalAlterConfigsRequest.AlterableConfig { $0.value = piece } }
+        let chunks = body.wireChunks.map { chunk in IncrementalAlterConfigsRequest.AlterableConfig { $0.value = chunk }
+        }
         let request = IncrementalAlterConfigsRequest {
             $0.resources = [
                 .init {
-                    ($0.resourceType, $0.resourceName, $0.configs) = (resource.type, resource.name, pieces)
+                    $0.resourceType = resource.type
+                    $0.resourceName = resource.name
+                    $0.configs = chunks
                 }
             ]
         }
-        // A POST must not be done twice. So the metadata find a broker that answers, first.
+        // A POST cannot be retried, so first use a metadata request to find a responsive broker.
         admin.withMetadata(orFail: completion) { [method] _ in
             admin.client.request(request, to: .any, deadline: admin.deadline, isRepeatable: method != .post) { result in
                 completion(
-                    result.reading { response throws(ClientError) in
+                    result.tryMap { response throws(ClientError) in
                         let item = response.responses.first
-                        try (item?.errorCode ?? .unknownServerError).check(resource.title, item?.errorMessage)
+                        try (item?.errorCode ?? .unknownServerError).check(resource.title, message: item?.errorMessage)
                         return response.responses.compactMap(\.errorMessage).joined()
                     })
             }
@@ -67,17 +73,19 @@ package struct ManagementCall: Sendable {
     }
 }
 
-extension WaitingClient {
-    /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its reason: 404 as
-    /// `resourceNotFound`.
+extension BlockingClient {
+    /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its
+    /// reason: 404 as `resourceNotFound`.
     package func manage(_ call: ManagementCall) throws(ClientError) -> JsonValue {
-        guard call.body.utf8.count <= ManagementCall.bodyMax else {
-            throw .refused(.messageTooLarge, "a request may have \(ManagementCall.bodyMax) bytes of JSON: send less at once")
+        guard call.body.utf8.count <= ManagementCall.maxBody else {
+            throw .refused(
+                .messageTooLarge, "a request may have \(ManagementCall.maxBody) bytes of JSON: send less at once")
         }
-        let reply: String = try ask { call.send(by: $0, completion: $1) }
+        let reply: String = try perform { call.send(by: $0, completion: $1) }
         guard let status = Int(reply.prefix(3)) else {
             throw .refused(
-                .unsupportedVersion, "the broker has no management API: it runs Apache Kafka or an older release of Martlet")
+                .unsupportedVersion,
+                "the broker has no management API: it runs Apache Kafka or an older release of Martlet")
         }
         return try ManagementCall.result(status: status, body: Array(reply.utf8.dropFirst(4)))
     }

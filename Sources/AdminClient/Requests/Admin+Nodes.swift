@@ -28,22 +28,25 @@ extension Admin {
     package func describeNodes(completion: @escaping ResultHandler<[NodeInfo]>) {
         let request = DescribeClusterRequest { $0.includeFencedBrokers = true }
         send(request, to: .any, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("cluster", response.errorMessage)
+            try response.errorCode.check("cluster", message: response.errorMessage)
             return response.brokers.map(NodeInfo.init).sorted { $0.broker.id < $1.broker.id }
         }
     }
 
-    /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066). A broker
-    /// that does not respond is left out.
+    /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066).
+    /// A broker that does not respond is left out.
     package func cordoned(_ brokers: [NodeId], completion: @escaping ([NodeId]) -> Void) {
         gather(brokers, completion: completion) { broker, done in
-            describeConfigs(.broker(broker)) { result in done((try? result.get())?["cordoned.log.dirs"] == "*" ? [broker] : []) }
+            describeConfigs(.broker(broker)) { result in
+                done((try? result.get())?["cordoned.log.dirs"] == "*" ? [broker] : [])
+            }
         }
     }
 
-    /// Elects leaders of `partitions`, or of all partitions if it is nil. It is no error if a partition needs no election.
+    /// Elects leaders of `partitions`, or of all partitions if it is nil. It is no error if a partition needs no
+    /// election.
     package func electLeaders(
-        _ kind: ElectionType, _ partitions: [TopicPartition]?, completion: @escaping ResultHandler<[PartitionOutcome]>
+        _ kind: ElectionType, partitions: [TopicPartition]?, completion: @escaping ResultHandler<[PartitionOutcome]>
     ) {
         let request = ElectLeadersRequest {
             $0.electionType = kind.rawValue
@@ -67,7 +70,8 @@ extension Admin {
         topic.partitionResult.map { item in
             let partition = TopicPartition(topic.topic, item.partitionId)
             let code = item.errorCode == .electionNotNeeded ? .none : item.errorCode
-            return PartitionOutcome(partition: partition, error: error(code, "\(partition)", item.errorMessage))
+            return PartitionOutcome(
+                partition: partition, error: error(code, subject: "\(partition)", message: item.errorMessage))
         }
     }
 
@@ -75,7 +79,7 @@ extension Admin {
     package func unregister(_ broker: NodeId, completion: @escaping ResultHandler<Void>) {
         let request = UnregisterBrokerRequest { $0.brokerId = broker.rawValue }
         send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("broker \(broker)", response.errorMessage)
+            try response.errorCode.check("broker \(broker)", message: response.errorMessage)
         }
     }
 }

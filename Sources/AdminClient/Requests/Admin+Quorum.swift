@@ -16,7 +16,11 @@ package struct QuorumDescription: Hashable, Sendable {
         package var lastFetch: Timestamp?
 
         package init(node: NodeId, directory: Uuid = .zero, isVoter: Bool, end: Offset, lastFetch: Timestamp?) {
-            (self.node, self.directory, self.isVoter, self.end, self.lastFetch) = (node, directory, isVoter, end, lastFetch)
+            self.node = node
+            self.directory = directory
+            self.isVoter = isVoter
+            self.end = end
+            self.lastFetch = lastFetch
         }
     }
 
@@ -27,7 +31,10 @@ package struct QuorumDescription: Hashable, Sendable {
     package var replicas: [Replica]
 
     package init(leader: NodeId, epoch: LeaderEpoch, highWatermark: Offset, replicas: [Replica]) {
-        (self.leader, self.epoch, self.highWatermark, self.replicas) = (leader, epoch, highWatermark, replicas)
+        self.leader = leader
+        self.epoch = epoch
+        self.highWatermark = highWatermark
+        self.replicas = replicas
     }
 
     package func voter(_ node: NodeId) -> Replica? { replicas.first { $0.isVoter && $0.node == node } }
@@ -39,7 +46,7 @@ package struct QuorumDescription: Hashable, Sendable {
     }
 
     /// Returns the time since the last fetch of a replica, or nil if it has not fetched.
-    package func silence(_ replica: Replica) -> Duration? {
+    package func timeSinceLastFetch(_ replica: Replica) -> Duration? {
         guard replica.node != leader else { return .zero }
         guard let now = replicas.first(where: { $0.node == leader })?.lastFetch, let last = replica.lastFetch else {
             return nil
@@ -49,8 +56,8 @@ package struct QuorumDescription: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Removes a voter from the quorum (KIP-853). The node must be stopped or restarted without its controller; otherwise it may
-    /// join again.
+    /// Removes a voter from the quorum (KIP-853). The node must be stopped or restarted without its controller;
+    /// otherwise it may join again.
     package func removeVoter(_ voter: QuorumDescription.Replica, completion: @escaping ResultHandler<Void>) {
         let request = RemoveRaftVoterRequest {
             $0.clusterId = nil
@@ -58,7 +65,7 @@ extension Admin {
             $0.voterDirectoryId = voter.directory
         }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("voter \(voter.node)", response.errorMessage)
+            try response.errorCode.check("voter \(voter.node)", message: response.errorMessage)
         }
     }
 
@@ -75,7 +82,9 @@ extension Admin {
         send(request, to: .any, completion: completion) { response throws(ClientError) in
             let data = response.topics.first?.partitions.first
             let code = response.errorCode.isError ? response.errorCode : data?.errorCode ?? .unknownServerError
-            guard let data, !code.isError else { throw .refused(code, "the metadata quorum", response.errorMessage) }
+            guard let data, !code.isError else {
+                throw .refused(code, subject: "the metadata quorum", message: response.errorMessage)
+            }
             return QuorumDescription(data)
         }
     }

@@ -22,7 +22,7 @@ extension Admin {
     /// Lists all quotas.
     package func listQuotas(completion: @escaping ResultHandler<[QuotaInfo]>) {
         send(DescribeClientQuotasRequest(), to: .any, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("the list of quotas", response.errorMessage)
+            try response.errorCode.check("the list of quotas", message: response.errorMessage)
             return (response.entries ?? []).map { entry in
                 QuotaInfo(
                     names: Dictionary(entry.entity.map { ($0.entityType, $0.entityName) }) { first, _ in first },
@@ -32,7 +32,9 @@ extension Admin {
     }
 
     /// Sets the limits in `values` for the entity with `names`, and removes those that are nil.
-    package func alterQuotas(of names: [String: String?], _ values: [String: Double?], completion: @escaping ResultHandler<Void>) {
+    package func alterQuotas(
+        of names: [String: String?], values: [String: Double?], completion: @escaping ResultHandler<Void>
+    ) {
         let request = AlterClientQuotasRequest {
             $0.entries = [
                 AlterClientQuotasRequest.EntryData {
@@ -53,7 +55,7 @@ extension Admin {
             ]
         }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            for entry in response.entries { try entry.errorCode.check("the quota", entry.errorMessage) }
+            for entry in response.entries { try entry.errorCode.check("the quota", message: entry.errorMessage) }
         }
     }
 }

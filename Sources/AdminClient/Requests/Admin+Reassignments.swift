@@ -5,26 +5,26 @@ package import Client
 import WireProtocol
 
 /// A replica and the log directory that it must have on its broker.
-package struct FolderMove: Hashable, Sendable {
+package struct DirectoryMove: Hashable, Sendable {
     package var partition: TopicPartition
     package var broker: NodeId
-    package var folder: String
+    package var directory: String
 
-    package init(partition: TopicPartition, broker: NodeId, folder: String) {
+    package init(partition: TopicPartition, broker: NodeId, directory: String) {
         self.partition = partition
         self.broker = broker
-        self.folder = folder
+        self.directory = directory
     }
 }
 
 extension Admin {
-    /// Starts to move a replica to another log directory of its broker (KIP-113). The error REPLICA_NOT_AVAILABLE means that the
-    /// broker has no replica yet and will create it in that directory.
-    package func moveReplica(_ move: FolderMove, completion: @escaping ResultHandler<Void>) {
+    /// Starts to move a replica to another log directory of its broker (KIP-113). The error REPLICA_NOT_AVAILABLE means
+    /// that the broker has no replica yet and will create it in that directory.
+    package func moveReplica(_ move: DirectoryMove, completion: @escaping ResultHandler<Void>) {
         let request = AlterReplicaLogDirsRequest {
             $0.dirs = [
                 AlterReplicaLogDirsRequest.AlterReplicaLogDir {
-                    $0.path = move.folder
+                    $0.path = move.directory
                     $0.topics = [
                         AlterReplicaLogDirsRequest.AlterReplicaLogDirTopic {
                             $0.name = move.partition.topic
@@ -40,8 +40,8 @@ extension Admin {
         }
     }
 
-    /// Starts reassignments to `replicas`, with the preferred leader first. Nil cancels the reassignment of a partition.
-    /// `changesFactor` allows another number of replicas.
+    /// Starts reassignments to `replicas`, with the preferred leader first. Nil cancels the reassignment of a
+    /// partition. `changesFactor` allows another number of replicas.
     package func reassign(
         _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], changesFactor: Bool = true,
         completion: @escaping ResultHandler<[PartitionOutcome]>
@@ -64,15 +64,18 @@ extension Admin {
             }
         }
         send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("reassignments", response.errorMessage)
+            try response.errorCode.check("reassignments", message: response.errorMessage)
             return response.responses.flatMap(Self.outcomes)
         }
     }
 
-    private static func outcomes(_ topic: AlterPartitionReassignmentsResponse.ReassignableTopicResponse) -> [PartitionOutcome] {
+    private static func outcomes(_ topic: AlterPartitionReassignmentsResponse.ReassignableTopicResponse)
+        -> [PartitionOutcome]
+    {
         topic.partitions.map { item in
             let partition = TopicPartition(topic.name, item.partitionIndex)
-            return PartitionOutcome(partition: partition, error: error(item.errorCode, "\(partition)", item.errorMessage))
+            return PartitionOutcome(
+                partition: partition, error: error(item.errorCode, subject: "\(partition)", message: item.errorMessage))
         }
     }
 
@@ -83,12 +86,14 @@ extension Admin {
             $0.topics = nil
         }
         send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("reassignments", response.errorMessage)
+            try response.errorCode.check("reassignments", message: response.errorMessage)
             return response.topics.flatMap(Self.moves).sorted { $0.partition < $1.partition }
         }
     }
 
-    private static func moves(_ topic: ListPartitionReassignmentsResponse.OngoingTopicReassignment) -> [OngoingReassignment] {
+    private static func moves(_ topic: ListPartitionReassignmentsResponse.OngoingTopicReassignment)
+        -> [OngoingReassignment]
+    {
         topic.partitions.map { move in
             OngoingReassignment(
                 partition: TopicPartition(topic.name, move.partitionIndex), replicas: move.replicas.map(NodeId.init),

@@ -4,7 +4,7 @@ package import Basics
 package import Client
 import WireProtocol
 
-/// How far a share group has come in a partition.
+/// A share group's progress in a partition.
 package struct ShareOffset: Hashable, Sendable {
     package var partition: TopicPartition
     /// All records below it are finished. -1 if the group has not begun to read the partition.
@@ -15,16 +15,21 @@ package struct ShareOffset: Hashable, Sendable {
 
 extension Admin {
     /// Returns a share group with its members.
-    package func describeShareGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
+    package func describeShareGroup(
+        _ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>
+    ) {
         let request = ShareGroupDescribeRequest { $0.groupIds = [coordinator.key] }
-        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
-            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(coordinator.key)'", nil) }
-            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
+        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) {
+            response throws(ClientError) in
+            guard let group = response.groups.first else {
+                throw .refused(.groupIdNotFound, subject: "group '\(coordinator.key)'", message: nil)
+            }
+            try group.errorCode.check("group '\(coordinator.key)'", message: group.errorMessage)
             return DescribedGroup(group)
         }
     }
 
-    /// Returns how far a share group has come, in all partitions that it reads.
+    /// Returns a share group's progress in all partitions that it reads.
     package func shareOffsets(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<[ShareOffset]>) {
         let request = DescribeShareGroupOffsetsRequest {
             $0.groups = [
@@ -34,15 +39,18 @@ extension Admin {
                 }
             ]
         }
-        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
+        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) {
+            response throws(ClientError) in
             guard let group = response.groups.first else { return [] }
-            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
+            try group.errorCode.check("group '\(coordinator.key)'", message: group.errorMessage)
             var rows: [ShareOffset] = []
             for topic in group.topics {
                 for found in topic.partitions {
                     let partition = TopicPartition(topic.topicName, found.partitionIndex)
                     // Without the leader of the partition only its end is unknown.
-                    if found.startOffset < 0 { try found.errorCode.check("the share state of \(partition)", found.errorMessage) }
+                    if found.startOffset < 0 {
+                        try found.errorCode.check("the share state of \(partition)", message: found.errorMessage)
+                    }
                     let lag = found.errorCode.isError || found.lag < 0 ? nil : found.lag
                     rows.append(ShareOffset(partition: partition, start: Offset(found.startOffset), lag: lag))
                 }
@@ -51,9 +59,10 @@ extension Admin {
         }
     }
 
-    /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished ones.
+    /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished
+    /// ones.
     package func alterShareOffsets(
-        _ coordinator: CoordinatorClient, _ offsets: [(TopicPartition, Offset)],
+        _ coordinator: CoordinatorClient, offsets: [(TopicPartition, Offset)],
         completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = AlterShareGroupOffsetsRequest {
@@ -71,7 +80,7 @@ extension Admin {
             }
         }
         send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(coordinator.key)'", response.errorMessage)
+            try response.errorCode.check("group '\(coordinator.key)'", message: response.errorMessage)
             return response.responses.flatMap { topic in
                 topic.partitions.map {
                     OffsetOutcome(partition: TopicPartition(topic.topicName, $0.partitionIndex), code: $0.errorCode)
@@ -91,8 +100,8 @@ extension Admin {
             }
         }
         send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(coordinator.key)'", response.errorMessage)
-            return response.responses.map { Outcome(topic: $0.topicName, $0.errorCode, $0.errorMessage) }
+            try response.errorCode.check("group '\(coordinator.key)'", message: response.errorMessage)
+            return response.responses.map { Outcome(topic: $0.topicName, code: $0.errorCode, message: $0.errorMessage) }
         }
     }
 }
@@ -100,7 +109,8 @@ extension Admin {
 extension DescribedGroup {
     fileprivate init(_ group: ShareGroupDescribeResponse.DescribedGroup) {
         self.init(
-            id: group.groupId, type: "share", state: group.groupState, protocolType: "share", assignor: group.assignorName,
+            id: group.groupId, type: "share", state: group.groupState, protocolType: "share",
+            assignor: group.assignorName,
             epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
         members = group.members.map { member in
             DescribedMember(

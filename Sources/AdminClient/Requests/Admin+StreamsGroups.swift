@@ -14,7 +14,7 @@ package struct DescribedSubtopology: Hashable, Sendable {
     package var changelogs: [String]
 }
 
-/// What a member of a streams group has besides that of any group. Tasks have the names that Kafka Streams gives them, such as `0_2`.
+/// The streams-specific details of a group member. Tasks use Kafka Streams names, such as `0_2`.
 package struct DescribedTasks: Hashable, Sendable {
     package struct Assignment: Hashable, Sendable {
         package var active: [String]
@@ -40,7 +40,7 @@ extension Admin {
             guard case .success(let response) = result, let group = response.groups.first,
                 group.errorCode != .groupIdNotFound, group.errorCode != .unsupportedVersion
             else { return completion(nil) }
-            let error = Self.error(group.errorCode, "group '\(coordinator.key)'", group.errorMessage)
+            let error = Self.error(group.errorCode, subject: "group '\(coordinator.key)'", message: group.errorMessage)
             completion(error.map { .failure($0) } ?? .success(DescribedGroup(group)))
         }
     }
@@ -60,7 +60,8 @@ extension DescribedGroup {
         let reads = Dictionary(subtopologies.map { ($0.id, $0.reads) }) { first, _ in first }
         func partitions(_ tasks: [StreamsGroupDescribeResponse.TaskIds]) -> [TopicPartition] {
             tasks.flatMap { entry in
-                (reads[entry.subtopologyId] ?? []).flatMap { topic in entry.partitions.map { TopicPartition(topic, $0) } }
+                (reads[entry.subtopologyId] ?? []).flatMap { topic in entry.partitions.map { TopicPartition(topic, $0) }
+                }
             }.sorted()
         }
         let topics = Set(reads.values.joined()).sorted()
@@ -68,7 +69,8 @@ extension DescribedGroup {
             DescribedMember(
                 id: member.memberId, instanceId: member.instanceId, clientId: member.clientId, host: member.clientHost,
                 rack: member.rackId, epoch: member.memberEpoch, subscription: topics,
-                assigned: partitions(member.assignment.activeTasks), target: partitions(member.targetAssignment.activeTasks),
+                assigned: partitions(member.assignment.activeTasks),
+                target: partitions(member.targetAssignment.activeTasks),
                 isClassic: member.isClassic,
                 streams: DescribedTasks(
                     process: member.processId, endpoint: member.userEndpoint.map { "\($0.host):\($0.port)" },
@@ -85,6 +87,7 @@ extension DescribedTasks.Assignment {
             }
         }
         self.init(
-            active: names(assignment.activeTasks), standby: names(assignment.standbyTasks), warmup: names(assignment.warmupTasks))
+            active: names(assignment.activeTasks), standby: names(assignment.standbyTasks),
+            warmup: names(assignment.warmupTasks))
     }
 }

@@ -20,7 +20,8 @@ package struct DelegationTokenInfo: Sendable {
 extension Admin {
     /// Makes a token; without an `owner` for the user of this client.
     package func createToken(
-        owner: Principal?, renewers: [Principal], lifeMax: Duration?, completion: @escaping ResultHandler<DelegationTokenInfo>
+        owner: Principal?, renewers: [Principal], maxLifetime: Duration?,
+        completion: @escaping ResultHandler<DelegationTokenInfo>
     ) {
         let request = CreateDelegationTokenRequest {
             $0.ownerPrincipalType = owner?.type
@@ -31,7 +32,7 @@ extension Admin {
                     $0.principalName = renewer.name
                 }
             }
-            $0.maxLifetimeMs = lifeMax?.wholeMilliseconds ?? -1
+            $0.maxLifetimeMs = maxLifetime?.wholeMilliseconds ?? -1
         }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
             try response.errorCode.check("the new token")
@@ -45,7 +46,8 @@ extension Admin {
 
     /// Lists the tokens that the user of this client may see.
     package func listTokens(completion: @escaping ResultHandler<[DelegationTokenInfo]>) {
-        send(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, completion: completion) { response throws(ClientError) in
+        send(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, completion: completion) {
+            response throws(ClientError) in
             try response.errorCode.check("the list of tokens")
             return response.tokens.map { token in
                 DelegationTokenInfo(
@@ -71,7 +73,8 @@ extension Admin {
     }
 
     /// Lets the token with this secret expire after `period`; nil for now. Returns the new expiry time.
-    package func expireToken(_ secret: [UInt8], after period: Duration?, completion: @escaping ResultHandler<Timestamp>) {
+    package func expireToken(_ secret: [UInt8], after period: Duration?, completion: @escaping ResultHandler<Timestamp>)
+    {
         let request = ExpireDelegationTokenRequest {
             $0.hmac = ByteSlice(secret)
             $0.expiryTimePeriodMs = period?.wholeMilliseconds ?? -1

@@ -36,8 +36,8 @@ package struct OpenTransaction: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Returns the transactional ids of the whole cluster, sorted. An empty list of states stands for all. `age` leaves out
-    /// transactions that are open for less time.
+    /// Returns the transactional ids of the whole cluster, sorted. An empty list of states stands for all. `age` leaves
+    /// out transactions that are open for less time.
     package func listTransactions(
         states: [String] = [], age: Duration? = nil, completion: @escaping ResultHandler<[ListedTransactionalId]>
     ) {
@@ -45,27 +45,34 @@ extension Admin {
             $0.stateFilters = states
             $0.durationFilter = age?.wholeMilliseconds ?? -1
         }
-        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.transactionalId, completion)) { response, node in
+        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.transactionalId, completion: completion)) {
+            response, node in
             response.transactionStates.map {
                 ListedTransactionalId(
-                    transactionalId: $0.transactionalId, producerId: $0.producerId, state: $0.transactionState, coordinator: node)
+                    transactionalId: $0.transactionalId, producerId: $0.producerId, state: $0.transactionState,
+                    coordinator: node)
             }
         }
     }
 
     /// Describes the transactional id of `coordinator`.
-    package func describeTransaction(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>) {
+    package func describeTransaction(
+        _ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>
+    ) {
         let request = DescribeTransactionsRequest { $0.transactionalIds = [coordinator.key] }
         send(request, over: coordinator, code: \.transactionStates.first?.errorCode, completion: completion) {
             response throws(ClientError) in
             let subject = "transactional id '\(coordinator.key)'"
-            guard let state = response.transactionStates.first else { throw .refused(.unknownServerError, subject, nil) }
+            guard let state = response.transactionStates.first else {
+                throw .refused(.unknownServerError, subject: subject, message: nil)
+            }
             try state.errorCode.check(subject)
             return DescribedTransaction(
                 transactionalId: state.transactionalId, producerId: state.producerId, epoch: state.producerEpoch,
                 state: state.transactionState, timeout: .milliseconds(Int64(state.transactionTimeoutMs)),
                 start: state.transactionStartTimeMs < 0 ? nil : Timestamp(milliseconds: state.transactionStartTimeMs),
-                partitions: state.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } }.sorted())
+                partitions: state.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } }
+                    .sorted())
         }
     }
 
@@ -85,19 +92,25 @@ extension Admin {
     // MARK: In partitions
 
     /// Returns the transactions that are open in partitions, by their leaders.
-    package func openTransactions(in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>) {
-        followingLeaders(of: Set(partitions.map(\.topic)).sorted(), completion: completion) { done in
+    package func openTransactions(
+        in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>
+    ) {
+        retryingOnLeaderChange(of: Set(partitions.map(\.topic)).sorted(), completion: completion) { done in
             describeProducers(in: partitions, completion: done)
         }
     }
 
-    private func describeProducers(in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>) {
+    private func describeProducers(
+        in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>
+    ) {
         let leaders = Dictionary(grouping: partitions) { client.metadata.leader(of: $0) ?? .none }
         if let offline = leaders[.none]?.first {
-            return client.loop.runNext { completion(.failure(.refused(.leaderNotAvailable, "\(offline)", nil))) }
+            return client.loop.runNext {
+                completion(.failure(.refused(.leaderNotAvailable, subject: "\(offline)", message: nil)))
+            }
         }
         guard !leaders.isEmpty else { return client.loop.runNext { completion(.success([])) } }
-        gatherAll(leaders, completion: sorting(by: \.partition, completion)) { led, done in
+        gatherAll(leaders, completion: sorting(by: \.partition, completion: completion)) { led, done in
             let request = DescribeProducersRequest {
                 $0.topics = byTopic(led.value).map { topic in
                     DescribeProducersRequest.TopicRequest {
@@ -111,8 +124,8 @@ extension Admin {
                 for topic in response.topics {
                     for partition in topic.partitions {
                         let name = TopicPartition(topic.name, partition.partitionIndex)
-                        try partition.errorCode.check("\(name)", partition.errorMessage)
-                        found += partition.activeProducers.compactMap { OpenTransaction(name, $0) }
+                        try partition.errorCode.check("\(name)", message: partition.errorMessage)
+                        found += partition.activeProducers.compactMap { OpenTransaction(name, producer: $0) }
                     }
                 }
                 return found
@@ -123,7 +136,7 @@ extension Admin {
     /// Writes the marker that aborts a transaction in one partition. The other partitions keep theirs.
     package func abort(_ transaction: OpenTransaction, completion: @escaping ResultHandler<Void>) {
         let partition = transaction.partition
-        followingLeaders(of: [partition.topic], completion: completion) { done in
+        retryingOnLeaderChange(of: [partition.topic], completion: completion) { done in
             writeAbort(transaction, completion: done)
         }
     }
@@ -147,7 +160,9 @@ extension Admin {
             ]
         }
         guard let leader = client.metadata.leader(of: partition) else {
-            return client.loop.runNext { completion(.failure(.refused(.leaderNotAvailable, "\(partition)", nil))) }
+            return client.loop.runNext {
+                completion(.failure(.refused(.leaderNotAvailable, subject: "\(partition)", message: nil)))
+            }
         }
         send(request, to: .leader(leader, of: [partition]), completion: completion) { response throws(ClientError) in
             let code = response.markers.first?.topics.first?.partitions.first?.errorCode ?? .unknownServerError
@@ -157,7 +172,7 @@ extension Admin {
 }
 
 extension OpenTransaction {
-    fileprivate init?(_ partition: TopicPartition, _ producer: DescribeProducersResponse.ProducerState) {
+    fileprivate init?(_ partition: TopicPartition, producer: DescribeProducersResponse.ProducerState) {
         guard producer.currentTxnStartOffset >= 0 else { return nil }
         self.init(
             partition: partition, producerId: producer.producerId, epoch: Int16(clamping: producer.producerEpoch),

@@ -1,4 +1,4 @@
-// Users with passwords (KIP-554).
+// Manages SCRAM user credentials (KIP-554).
 
 import Basics
 import Bytes
@@ -32,15 +32,19 @@ extension Admin {
     package func listUsers(completion: @escaping ResultHandler<[UserInfo]>) {
         send(DescribeUserScramCredentialsRequest { $0.users = nil }, to: .any, completion: completion) {
             response throws(ClientError) in
-            try response.errorCode.check("the list of users", response.errorMessage)
+            try response.errorCode.check("the list of users", message: response.errorMessage)
             return response.results.flatMap { user in
-                user.credentialInfos.map { UserInfo(name: user.user, mechanism: $0.mechanism, iterations: $0.iterations) }
+                user.credentialInfos.map {
+                    UserInfo(name: user.user, mechanism: $0.mechanism, iterations: $0.iterations)
+                }
             }
         }
     }
 
     /// Sets the password of `user` for each mechanism in `passwords`, and removes it for those in `removed`.
-    package func alterUser(_ user: String, passwords: [NewPassword], removed: [Int8], completion: @escaping ResultHandler<Void>) {
+    package func alterUser(
+        _ user: String, passwords: [NewPassword], removed: [Int8], completion: @escaping ResultHandler<Void>
+    ) {
         let request = AlterUserScramCredentialsRequest {
             $0.deletions = removed.map { mechanism in
                 AlterUserScramCredentialsRequest.ScramCredentialDeletion {
@@ -59,7 +63,7 @@ extension Admin {
             }
         }
         send(request, to: .any, completion: completion) { response throws(ClientError) in
-            for result in response.results { try result.errorCode.check("user \(user)", result.errorMessage) }
+            for result in response.results { try result.errorCode.check("user \(user)", message: result.errorMessage) }
         }
     }
 }

@@ -1,4 +1,4 @@
-// The report of the balance. The active controller has it, and this broker asks for it in the name of the client.
+// Fetches the balancer's report from the active controller on behalf of a client.
 
 import Authorization
 import Balance
@@ -9,18 +9,20 @@ import Replicas
 import Serving
 import WireProtocol
 
-enum BalanceExplanation {
+enum BalanceDiagnostics {
     /// The resource has no name. Others are left to be refused.
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         guard names.contains("") else { return completion([]) }
         let node = call.shard.node
         // The active controller may be one of these nodes, and not know the request.
         if let gap = node.featureGaps[.balance] {
             var report = BalanceReport(call.shard.view.image.balanceSettings(node.configuration))
-            report.reason = "not all nodes know the balance until \(gap.end)"
-            return completion([Explanations.Result(report, name: "")])
+            report.reason = "not all nodes know the balance until \(gap.enablingCondition)"
+            return completion([DiagnosticQueries.Result(report, name: "")])
         }
-        let request = DescribeConfigsRequest { $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }] }
+        let request = DescribeConfigsRequest {
+            $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }]
+        }
         ControllerHandler.forward(request, for: call) { completion($0.results) }
     }
 }

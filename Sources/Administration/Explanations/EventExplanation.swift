@@ -1,5 +1,5 @@
-// What has changed in the cluster lately. The entries `event.<number>`, newest first: time in milliseconds since 1970, a word for
-// the kind, a detail, the number of things that have changed, the first of them, and the new value of a setting.
+// Reports recent cluster events, newest first. Each `event.<number>` entry holds the time in epoch milliseconds, kind,
+// detail, subject count, the first of the subjects, and a setting's new value.
 
 import Authorization
 import Basics
@@ -9,25 +9,29 @@ import Replicas
 import Serving
 import WireProtocol
 
-enum EventExplanation {
-    private static let countMax = 300
-    private static let subjectsMax = 10
+enum ClusterEventDiagnostics {
+    private static let maxCount = 300
+    private static let maxSubjects = 10
 
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         func answer(_ events: [ClusterEvent]) {
-            let entries = events.prefix(countMax).enumerated().map { number, event in
-                let subjects = event.subjects.prefix(subjectsMax).joined(separator: ", ")
+            let entries = events.prefix(maxCount).enumerated().map { number, event in
+                let subjects = event.subjects.prefix(maxSubjects).joined(separator: ", ")
                 let parts = [
-                    "\(event.time.milliseconds)", event.kind, event.detail, "\(event.subjects.count)", subjects, event.value,
+                    "\(event.time.milliseconds)", event.kind, event.detail, "\(event.subjects.count)", subjects,
+                    event.value,
                 ]
-                return (name: "event.\(number)", value: Explanations.joined(parts))
+                return (name: "event.\(number)", value: DiagnosticQueries.joined(parts))
             }
-            completion(names.map { Explanations.result(DescribeConfigsRequest.eventsType, $0, entries) })
+            completion(
+                names.map { DiagnosticQueries.result(DescribeConfigsRequest.eventsType, name: $0, entries: entries) })
         }
         guard let metadata = call.shard.node.metadata else { return answer([]) }
         let image = call.shard.view.image
         let reading = Confined(
-            { (reader: ClusterEventReader) in call.runOnPool({ reader.newest(countMax, image) }, then: answer) }, to: call.loop)
+            { (reader: ClusterEventReader) in
+                call.runOnPool({ reader.newest(maxCount, image: image) }, completion: answer)
+            }, to: call.loop)
         metadata.confinement.post {
             let reader = metadata.value.events
             reading.confinement.post { reading.value(reader) }

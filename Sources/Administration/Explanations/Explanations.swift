@@ -1,5 +1,5 @@
-// What the brokers of Martlet say beyond Kafka's protocol: as entries of DescribeConfigs, under resource types that only Martlet
-// has (Docs/decisions/0006).
+// Dispatches Martlet's diagnostic queries, which travel as DescribeConfigs entries under Martlet-specific resource
+// types (Docs/decisions/0006).
 
 import Authorization
 import Basics
@@ -8,28 +8,28 @@ import Monitoring
 import Serving
 import WireProtocol
 
-/// The explanations that a request has asked for.
-struct Explanations {
+/// The results of the diagnostic queries in one request.
+struct DiagnosticQueries {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
     typealias Resource = DescribeConfigsRequest.DescribeConfigsResource
-    /// Explains resources, and calls back inside the loop of the call with the results. It gets at least one, and no name twice.
+    /// Runs a diagnostic query on a nonempty list of distinct resources and calls back on the request's loop.
     private typealias Explain = @Sendable ([Resource], Call, @escaping ([Result]) -> Void) -> Void
     private typealias ExplainNames = @Sendable ([String], Call, @escaping ([Result]) -> Void) -> Void
 
     private static let known: [(type: Int8, explain: Explain)] = [
         (DescribeConfigsRequest.metricsType, byName(explainMetrics)),
-        (DescribeConfigsRequest.groupHistoryType, byName(GroupExplanations.explain)),
-        (DescribeConfigsRequest.shareRecordsType, byName(ShareExplanations.explain)),
+        (DescribeConfigsRequest.groupHistoryType, byName(GroupDiagnosticQuery.explain)),
+        (DescribeConfigsRequest.shareRecordsType, byName(ShareGroupDiagnosticQuery.explain)),
         (DescribeConfigsRequest.clientMetricsType, byName(ClientMetricsExplanation.explain)),
         (DescribeConfigsRequest.connectionsType, byName(ConnectionExplanation.explain)),
-        (DescribeConfigsRequest.eventsType, byName(EventExplanation.explain)),
-        (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
+        (DescribeConfigsRequest.eventsType, byName(ClusterEventDiagnostics.explain)),
+        (DescribeConfigsRequest.rejectionsType, byName(AccessDenialDiagnostics.explain)),
         (DescribeConfigsRequest.portsType, byName(PortReport.explain)),
         (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
-        (DescribeConfigsRequest.bucketType, byName(BucketExplanation.explain)),
-        (DescribeConfigsRequest.balanceType, byName(BalanceExplanation.explain)),
-        (DescribeConfigsRequest.searchType, SearchExplanation.explain),
-        (DescribeConfigsRequest.delayedType, DelayExplanation.explain),
+        (DescribeConfigsRequest.bucketType, byName(BucketDiagnostics.explain)),
+        (DescribeConfigsRequest.balanceType, byName(BalanceDiagnostics.explain)),
+        (DescribeConfigsRequest.searchType, RecordSearchHandler.explain),
+        (DescribeConfigsRequest.delayedType, DelayDiagnostics.explain),
     ]
 
     private static func byName(_ explain: @escaping ExplainNames) -> Explain {
@@ -40,14 +40,16 @@ struct Explanations {
 
     subscript(type: Int8, name: String) -> Result? { found[type]?[name] }
 
-    static func collect(_ request: DescribeConfigsRequest, _ call: Call, completion: @escaping (Explanations) -> Void) {
-        Explanations().collect(request.resources, known[...], call, completion)
+    static func collect(
+        _ request: DescribeConfigsRequest, call: Call, completion: @escaping (DiagnosticQueries) -> Void
+    ) {
+        DiagnosticQueries().collect(request.resources, rest: known[...], call: call, completion: completion)
     }
 
     /// Collects one type after the other.
     private func collect(
-        _ resources: [Resource], _ rest: ArraySlice<(type: Int8, explain: Explain)>,
-        _ call: Call, _ completion: @escaping (Explanations) -> Void
+        _ resources: [Resource], rest: ArraySlice<(type: Int8, explain: Explain)>,
+        call: Call, completion: @escaping (DiagnosticQueries) -> Void
     ) {
         let next = rest.firstIndex { part in resources.contains { $0.resourceType == part.type } }
         guard let next else { return completion(self) }
@@ -55,12 +57,12 @@ struct Explanations {
         rest[next].explain(resources.filter { $0.resourceType == type }, call) { results in
             var explanations = self
             for result in results { explanations.found[type, default: [:]][result.resourceName] = result }
-            explanations.collect(resources, rest[(next + 1)...], call, completion)
+            explanations.collect(resources, rest: rest[(next + 1)...], call: call, completion: completion)
         }
     }
 
     /// The response for one resource.
-    static func result(_ type: Int8, _ name: String, _ entries: [(name: String, value: String)]) -> Result {
+    static func result(_ type: Int8, name: String, entries: [(name: String, value: String)]) -> Result {
         Result {
             $0.resourceType = type
             $0.resourceName = name
@@ -85,11 +87,11 @@ struct Explanations {
         let answering = Confined(completion, to: call.loop)
         call.shard.server.collectMetrics { sample in
             let families = MetricTable.families(sample)
-            answering.confinement.post { answering.value(names.map { describe(families, $0) }) }
+            answering.confinement.post { answering.value(names.map { describe(families, name: $0) }) }
         }
     }
 
-    private static func describe(_ metrics: [MetricFamily], _ name: String) -> Result {
+    private static func describe(_ metrics: [MetricFamily], name: String) -> Result {
         Result {
             $0.resourceType = DescribeConfigsRequest.metricsType
             $0.resourceName = name

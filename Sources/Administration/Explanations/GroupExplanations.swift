@@ -1,5 +1,6 @@
-// The recent history of a group as its coordinator knows it. It is sent as entries of a DescribeConfigs response, under a
-// resource type that only Martlet has (Docs/decisions/0006). The name of the resource is the group id. The entries are:
+// The recent history of a group as its coordinator knows it. It is sent as entries of a DescribeConfigs response, under
+// a resource type that only Martlet has (Docs/decisions/0006). The name of the resource is the group id. The entries
+// are:
 //
 // `group.type`, `group.state`, `group.paused`, `group.idle` (no member has a partition)
 //
@@ -7,10 +8,11 @@
 //
 // `event.<number of ten digits>`: time in milliseconds, kind, member and reason, separated by tabs
 //
-// `member.<id>`: milliseconds since its last heartbeat (-1 if unknown), its session timeout in milliseconds, and whether the
-// group waits for it (true or false), separated by tabs
+// `member.<id>`: milliseconds since its last heartbeat (-1 if unknown), its session timeout in milliseconds, and
+// whether the group waits for it (true or false), separated by tabs
 //
-// `progress.<partition>.<topic>`: milliseconds since the committed offset has changed, or since members read a topic without one
+// `progress.<partition>.<topic>`: milliseconds since the committed offset has changed, or since members read a topic
+// without one
 
 import Authorization
 import Basics
@@ -19,21 +21,23 @@ import Groups
 import Serving
 import WireProtocol
 
-enum GroupExplanations {
+enum GroupDiagnosticQuery {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
 
     private static let type = DescribeConfigsRequest.groupHistoryType
 
-    static func explain(_ groups: [String], _ call: Call, _ completion: @escaping ([Result]) -> Void) {
-        GroupResponseCollector<Result>.collect(groups.sorted(), call) {
-            Result(type, $0, $1, "The response would be too large: name fewer groups in one request.")
+    static func explain(_ groups: [String], call: Call, completion: @escaping ([Result]) -> Void) {
+        GroupResponseCollector<Result>.collect(groups.sorted(), call: call) {
+            Result(
+                type, name: $0, code: $1, message: "The response would be too large: name fewer groups in one request.")
         } request: { name, add in
-            guard !name.isEmpty else { return add(Result(type, name, .invalidGroupId, nil)) }
-            call.askCoordinator(of: name, { $0.explain(name, $1, $2) }) { outcome in
+            guard !name.isEmpty else { return add(Result(type, name: name, code: .invalidGroupId, message: nil)) }
+            call.submitToCoordinator(of: name, decide: { $0.explain(name, token: $1, moment: $2) }) { outcome in
                 switch outcome {
-                case .success(let explanation?): add(result(name, explanation))
-                case .success(nil): add(Result(type, name, .groupIdNotFound, "Group \(name) not found."))
-                case .failure(let error): add(Result(type, name, error.code, nil))
+                case .success(let explanation?): add(result(name, explanation: explanation))
+                case .success(nil):
+                    add(Result(type, name: name, code: .groupIdNotFound, message: "Group \(name) not found."))
+                case .failure(let error): add(Result(type, name: name, code: error.code, message: nil))
                 }
             }
         } done: {
@@ -41,32 +45,37 @@ enum GroupExplanations {
         }
     }
 
-    private static func result(_ name: String, _ explanation: GroupExplanation) -> Result {
+    private static func result(_ name: String, explanation: GroupExplanation) -> Result {
         var entries = [
-            ("group.type", explanation.type), ("group.state", explanation.state), ("group.paused", "\(explanation.isPaused)"),
+            ("group.type", explanation.type), ("group.state", explanation.state),
+            ("group.paused", "\(explanation.isPaused)"),
             ("group.idle", "\(explanation.ownsNothing)"),
         ]
         if let problem = explanation.problem {
-            entries.append(("group.problem", Explanations.joined([problem.reason, problem.remedy])))
+            entries.append(("group.problem", DiagnosticQueries.joined([problem.reason, problem.remedy])))
         }
         entries += explanation.events.map { event in
             let digits = String(event.number)
             let number = String(repeating: "0", count: max(0, 10 - digits.count)) + digits
             return (
                 "event.\(number)",
-                Explanations.joined(["\(event.time.milliseconds)", event.kind.rawValue, event.member, event.reason])
+                DiagnosticQueries.joined([
+                    "\(event.time.milliseconds)", event.kind.rawValue, event.member, event.reason,
+                ])
             )
         }
         entries += explanation.members.map { member in
-            let silence = member.silence?.wholeMilliseconds ?? -1
+            let silence = member.heartbeatAge?.wholeMilliseconds ?? -1
             return (
                 "member.\(member.id)",
-                Explanations.joined(["\(silence)", "\(member.sessionTimeout.wholeMilliseconds)", "\(member.isAwaited)"])
+                DiagnosticQueries.joined([
+                    "\(silence)", "\(member.sessionTimeout.wholeMilliseconds)", "\(member.isAwaited)",
+                ])
             )
         }
         entries += explanation.progress.sorted { $0.key < $1.key }.map { partition, time in
             ("progress.\(partition.partition).\(partition.topic)", "\(time.wholeMilliseconds)")
         }
-        return Explanations.result(type, name, entries)
+        return DiagnosticQueries.result(type, name: name, entries: entries)
     }
 }

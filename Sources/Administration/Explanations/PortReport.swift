@@ -1,4 +1,5 @@
-// Describes who can use each open port of a node. The startup log prints the reports, and `martlet doctor` reads them through
+// Describes who can use each open port of a node. The startup log prints the reports, and `martlet doctor` reads them
+// through
 // DescribeConfigs: one entry per port, named by its address, with the fields of `PortReport` separated by tabs.
 
 import Amqp
@@ -37,7 +38,7 @@ package struct PortReport: Sendable {
         switch port.service {
         case .kafka, .controller:
             isEncrypted = node.encryptedListeners.contains(name)
-            access = PortReport.kafkaAccess(name, node)
+            access = PortReport.kafkaAccess(name, node: node)
         case .admin:
             isEncrypted = false
             let console = consoleListener == nil ? "off" : isConsoleAnonymous ? "anyone" : "SASL users"
@@ -51,13 +52,16 @@ package struct PortReport: Sendable {
             isEncrypted = port.service == .amqp && node.encryptedListeners.contains(name)
             let guest = AmqpServer.guestStatus(of: replicas)
             let isRemote = node.bool("martlet.amqp.guest.remote") && !port.listener.isLocal
-            let users = isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
+            let users =
+                isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
             let guestNote = !guest.canLogIn ? "" : isRemote ? ", including guest" : ", including guest on this machine"
-            let consoleNote = port.service == .management && isConsoleAnonymous ? "; administrators also get the Kafka console" : ""
+            let consoleNote =
+                port.service == .management && isConsoleAnonymous ? "; administrators also get the Kafka console" : ""
             access = users + guestNote + consoleNote
             if guest.access == .legacy {
                 problem = Problem(
-                    kind: "legacy-guest", text: GuestAccess.legacyProblem, remedy: GuestAccess.legacyRemedy, needsDecision: true)
+                    kind: "legacy-guest", text: GuestAccess.legacyProblem, remedy: GuestAccess.legacyRemedy,
+                    needsDecision: true)
             } else if isRemote, guest.hasDefaultPassword {
                 problem = Problem(
                     kind: "remote-guest", text: "other machines can log in to AMQP as guest with the password guest",
@@ -66,7 +70,7 @@ package struct PortReport: Sendable {
         }
     }
 
-    private static func kafkaAccess(_ listener: String, _ node: NodeConfiguration) -> String {
+    private static func kafkaAccess(_ listener: String, node: NodeConfiguration) -> String {
         let clients =
             if node.saslListeners.contains(listener) {
                 "SASL users (\(node.mechanisms(of: listener).joined(separator: ", ")))"
@@ -78,13 +82,15 @@ package struct PortReport: Sendable {
         return clients + (node.hasAuthorizer ? ", limited by ACLs" : ", with all permissions")
     }
 
-    @Sendable static func explain(_ names: [String], _ call: Call, completion: @escaping ([Explanations.Result]) -> Void) {
+    @Sendable static func explain(
+        _ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void
+    ) {
         let entries = call.shard.server.listeners.openPorts.map { port -> (name: String, value: String) in
             let report = PortReport(port, of: call.shard.replicas)
             var fields = [port.service.rawValue, "\(port.listener.isLocal)", "\(report.isEncrypted)", report.access]
             if let problem = report.problem { fields += [problem.kind, problem.text, problem.remedy] }
-            return ("\(port.address)", Explanations.joined(fields))
+            return ("\(port.address)", DiagnosticQueries.joined(fields))
         }
-        completion(names.map { Explanations.result(DescribeConfigsRequest.portsType, $0, entries) })
+        completion(names.map { DiagnosticQueries.result(DescribeConfigsRequest.portsType, name: $0, entries: entries) })
     }
 }

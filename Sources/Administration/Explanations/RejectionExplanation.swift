@@ -1,5 +1,5 @@
-// What clients were refused at this node lately. The entries `rejection.<number>`, newest first: time in milliseconds since 1970, principal,
-// operation, type and name of the resource, address of the client, and how often.
+// Reports this node's recent authorization denials, newest first. Each `rejection.<number>` entry holds the time in
+// epoch milliseconds, principal, operation, resource type and name, client address and count.
 
 import Access
 import Authorization
@@ -8,16 +8,18 @@ import Metadata
 import Serving
 import WireProtocol
 
-enum RejectionExplanation {
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
+enum AccessDenialDiagnostics {
+    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         let rejections = (call.shard.node.access?.rejections ?? []).reversed()
         let entries = rejections.enumerated().map { number, rejection in
             let parts = [
-                "\(rejection.time.milliseconds)", "\(rejection.principal)", rejection.operation.name, rejection.resource.type.name,
+                "\(rejection.time.milliseconds)", "\(rejection.principal)", rejection.operation.name,
+                rejection.resource.type.name,
                 rejection.resource.name, rejection.host, "\(rejection.count)",
             ]
-            return (name: "rejection.\(number)", value: Explanations.joined(parts))
+            return (name: "rejection.\(number)", value: DiagnosticQueries.joined(parts))
         }
-        completion(names.map { Explanations.result(DescribeConfigsRequest.rejectionsType, $0, entries) })
+        completion(
+            names.map { DiagnosticQueries.result(DescribeConfigsRequest.rejectionsType, name: $0, entries: entries) })
     }
 }

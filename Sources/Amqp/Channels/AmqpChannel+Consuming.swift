@@ -1,4 +1,4 @@
-// The consumers of a channel, and the deliveries that it holds until its client acknowledges them.
+// The consuming side of a channel: consumers, prefetch, deliveries and acknowledgements.
 
 import Basics
 import Bytes
@@ -10,77 +10,83 @@ import Monitoring
 extension AmqpChannel {
     // MARK: Consumers
 
-    func setPrefetch(size: UInt32, count: Int, isGlobal: Bool, _ method: ClientMethod) throws(AmqpError) {
-        guard size == 0 else { throw AmqpError(.notImplemented, "prefetch_size!=0 (\(size))") }
-        let formerAll = prefetch.all
+    func setPrefetch(size: UInt32, count: Int, isGlobal: Bool, method: ClientMethod) throws(AmqpError) {
+        guard size == 0 else { throw AmqpError(.notImplemented, explanation: "prefetch_size!=0 (\(size))") }
+        let previousGlobal = prefetch.all
         prefetch = isGlobal ? (prefetch.each, count) : (count, 0)
         respond(to: method)
-        let changesOwn = !isGlobal && client.terms.changesPrefetch
-        guard prefetch.all != formerAll || changesOwn else { return }
-        for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) {
-            if changesOwn, count > 0 || !consumer.isOfStream { consumer.ownPrefetch = count }
+        let updatesConsumers = !isGlobal && client.parameters.appliesQosToExistingConsumers
+        guard prefetch.all != previousGlobal || updatesConsumers else { return }
+        for consumer in consumers.values.sorted(by: { $0.options.id < $1.options.id }) {
+            if updatesConsumers, count > 0 || !consumer.isStreamConsumer { consumer.ownPrefetch = count }
             consumer.applyPrefetch()
-            consumer.handle.send(.limit(consumer: consumer.terms.id, prefetch: consumer.terms.prefetch))
+            consumer.handle.send(.setPrefetch(consumer: consumer.options.id, prefetch: consumer.options.prefetch))
         }
         deliverParked()
     }
 
-    func consume(_ subscription: Subscription, _ method: ClientMethod) throws(AmqpError) {
-        let tag = subscription.tag.isEmpty ? host.makeName("amq.ctag-") : subscription.tag
+    func consume(_ subscription: Subscription, method: ClientMethod) throws(AmqpError) {
+        let tag = subscription.tag.isEmpty ? engine.makeName("amq.ctag-") : subscription.tag
         guard consumers[tag] == nil, replies?.tag != tag else {
-            throw AmqpError(.notAllowed, "attempt to reuse consumer tag '\(tag)'")
+            throw AmqpError(.notAllowed, explanation: "attempt to reuse consumer tag '\(tag)'")
         }
-        guard subscription.queue != AmqpChannel.replyQueue else { return try consumeReplies(subscription, tag: tag, method) }
+        guard subscription.queue != AmqpChannel.replyQueue else {
+            return try consumeReplies(subscription, tag: tag, method: method)
+        }
         let queue = try queue(subscription.queue, for: .basicConsume)
-        let consumer = try Consumer(subscription, tag: tag, self, queue)
-        try host.requireRoom(Consumer.weight)
-        ask(.consume(consumer.terms), of: queue, method) { [self] answer throws(AmqpError) in
-            guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
-            switch answer.rejection {
-            case .exclusiveUse: throw AmqpError(.accessRefused, "\(queue.title) in exclusive use")
+        let consumer = try Consumer(subscription, tag: tag, channel: self, queue: queue)
+        try engine.requireMemory(Consumer.memoryBytes)
+        sendRequest(.consume(consumer.options), of: queue, method: method) { [self] response throws(AmqpError) in
+            guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
+            switch response.rejection {
+            case .exclusiveUse: throw AmqpError(.accessRefused, explanation: "\(queue.title) in exclusive use")
             case .tooManyConsumers:
                 throw AmqpError(
-                    .preconditionFailed, "\(queue.title) has \(QueueLeaders.consumersMax) consumers, and can have no more")
+                    .preconditionFailed,
+                    explanation: "\(queue.title) has \(QueueLeaders.maxConsumers) consumers, and can have no more")
             case nil: break
             }
-            guard isOpen else { return consumer.handle.remove(consumer: consumer.terms.id) }
-            (consumer.terms.start, consumers[tag]) = (.offset(answer.start), consumer)
-            host.definitionMemory.used += Consumer.weight
+            guard isOpen else { return consumer.handle.remove(consumer: consumer.options.id) }
+            (consumer.options.start, consumers[tag]) = (.offset(response.start), consumer)
+            engine.definitionMemory.used += Consumer.memoryBytes
             consumer.handle.add(consumer)
             respond(to: method) { $0.write(name: tag) }
         }
     }
 
-    private func consumeReplies(_ subscription: Subscription, tag: Name, _ method: ClientMethod) throws(AmqpError) {
-        guard !subscription.needsAcknowledgements else { throw AmqpError(.preconditionFailed, "reply consumer cannot acknowledge") }
-        guard replies == nil else { throw AmqpError(.preconditionFailed, "reply consumer already set") }
-        let address = host.makeName("\(AmqpChannel.replyPrefix)\(host.nodeId).")
+    private func consumeReplies(_ subscription: Subscription, tag: ShortString, method: ClientMethod) throws(AmqpError)
+    {
+        guard !subscription.needsAcknowledgements else {
+            throw AmqpError(.preconditionFailed, explanation: "reply consumer cannot acknowledge")
+        }
+        guard replies == nil else { throw AmqpError(.preconditionFailed, explanation: "reply consumer already set") }
+        let address = engine.makeName("\(AmqpChannel.replyPrefix)\(engine.nodeId).")
         (replies, virtualHost.replyChannels[address]) = ((tag, address), self)
         respond(to: method) { $0.write(name: tag) }
     }
 
     func endReplies() { if let address = replies.take()?.address { virtualHost.replyChannels[address] = nil } }
 
-    /// The channel keeps what the consumer holds. An unknown tag is no error.
-    func cancel(_ tag: Name, _ method: ClientMethod) {
+    /// Handles basic.cancel. Unacked deliveries stay with the channel. An unknown tag is not an error.
+    func cancel(_ tag: ShortString, method: ClientMethod) {
         if replies?.tag == tag { endReplies() }
         guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(name: tag) } }
         remove(consumer)
-        let finish = waiting(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
-        consumer.handle.ask(.sync, within: .seconds(5), then: finish)
+        let finish = suspend(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
+        consumer.handle.sendRequest(.sync, within: .seconds(5), completion: finish)
     }
 
     /// The queue of `consumer` was deleted.
-    func handleEndOfQueue(_ consumer: Consumer) {
+    func handleQueueDeleted(_ consumer: Consumer) {
         remove(consumer)
-        if client.terms.takesCancels { endedTags.append(consumer.tag) }
-        if !isWaiting { sendCancels() }
+        if client.parameters.supportsCancelNotify { pendingCancelTags.append(consumer.tag) }
+        if !isSuspended { sendCancels() }
     }
 
     func sendCancels() {
-        for tag in exchange(&endedTags, with: []) where isOpen && consumers[tag] == nil {
+        for tag in exchange(&pendingCancelTags, with: []) where isOpen && consumers[tag] == nil {
             client.send(
-                Frame.method(MethodId(60, 30), on: number) {
+                Frame.method(MethodId(60, methodId: 30), on: number) {
                     $0.write(name: tag)
                     $0.write(bits: true)
                 })
@@ -89,148 +95,165 @@ extension AmqpChannel {
 
     func remove(_ consumer: Consumer) {
         consumers[consumer.tag] = nil
-        host.definitionMemory.used -= Consumer.weight
-        consumer.handle.remove(consumer: consumer.terms.id)
+        engine.definitionMemory.used -= Consumer.memoryBytes
+        consumer.handle.remove(consumer: consumer.options.id)
         touch(consumer.handle)
         for (entry, _) in parked.filter({ $0.consumer === consumer }) {
-            client.countParked(-entry.message.weight)
-            consumer.handle.dispose(entry.id, consumer: consumer.terms.id, .unsent)
+            client.countParked(-entry.message.memoryBytes)
+            consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .unsent)
         }
         parked.removeAll { $0.consumer === consumer }
     }
 
     // MARK: Deliveries
 
-    private var hasRoom: Bool { prefetch.all == 0 || consumedCount < prefetch.all }
+    private var hasCapacity: Bool { prefetch.all == 0 || consumerUnackedCount < prefetch.all }
 
-    /// The leader has given the consumer a message.
+    /// Handles a delivery from the queue leader, parking it if the channel's global prefetch is reached.
     func receive(_ entry: QueuedMessage, for consumer: Consumer) {
-        if consumer.isOfStream {
-            consumer.terms.start = .offset(entry.id + 1)
-            guard consumer.wants(entry.message) else {
-                return consumer.handle.dispose(entry.id, consumer: consumer.terms.id, .done)
+        if consumer.isStreamConsumer {
+            consumer.options.start = .offset(entry.id + 1)
+            guard consumer.matchesFilter(entry.message) else {
+                return consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
             }
         }
-        guard consumer.needsAcknowledgements, !hasRoom else { return deliver(entry, to: consumer) }
+        guard consumer.needsAcknowledgements, !hasCapacity else { return deliver(entry, to: consumer) }
         parked.append((entry, consumer))
-        client.countParked(entry.message.weight)
+        client.countParked(entry.message.memoryBytes)
     }
 
     private func deliverParked() {
-        while hasRoom, let (entry, consumer) = parked.popFirst() {
-            client.countParked(-entry.message.weight)
+        while hasCapacity, let (entry, consumer) = parked.popFirst() {
+            client.countParked(-entry.message.memoryBytes)
             deliver(entry, to: consumer)
         }
         parked.forgetRemoved()
     }
 
     private func deliver(_ entry: QueuedMessage, to consumer: Consumer) {
-        keep(entry, of: consumer.handle, consumer: consumer.terms.id, isHeld: consumer.needsAcknowledgements)
-        send(MethodId(60, 60), entry.message, properties: properties(of: entry, in: consumer.handle.queue)) {
+        recordDelivery(
+            entry, of: consumer.handle, consumer: consumer.options.id, needsAck: consumer.needsAcknowledgements)
+        send(
+            MethodId(60, methodId: 60), message: entry.message,
+            properties: properties(of: entry, in: consumer.handle.queue)
+        ) {
             $0.write(name: consumer.tag)
-            writeOrigin(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
+            writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
         }
     }
 
-    /// Gives a message the next tag. One that needs no acknowledgement is done.
-    private func keep(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, isHeld: Bool) {
+    /// Assigns the next delivery tag and tracks the message as unacked, or settles it in auto-ack mode.
+    private func recordDelivery(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, needsAck: Bool) {
         lastTag += 1
-        delivered.add(1, at: host.loop.now)
-        host.count(consumer == 0 ? (isHeld ? .got : .gotAsDone) : (isHeld ? .delivered : .deliveredAsDone))
-        if entry.isRedelivered { host.count(.redelivered) }
-        guard isHeld else {
+        delivered.add(1, at: engine.loop.now)
+        engine.count(consumer == 0 ? (needsAck ? .got : .gotAsDone) : (needsAck ? .delivered : .deliveredAsDone))
+        if entry.isRedelivered { engine.count(.redelivered) }
+        guard needsAck else {
             touch(handle)
-            return handle.dispose(entry.id, consumer: consumer, .done)
+            return handle.dispose(entry.id, consumer: consumer, disposition: .acknowledged)
         }
-        held[lastTag] = Delivery(tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: host.loop.now)
-        if consumer != 0 { consumedCount += 1 }
-        guard let timer = heldTimer else { return watchHeld() }
-        if let own = handle.queue.settings.holdTimeMax, own < (timer.time - host.loop.now).wholeMilliseconds {
-            host.loop.cancel(timer.token)
-            watchHeld()
+        unacked[lastTag] = Delivery(
+            tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: engine.loop.now)
+        if consumer != 0 { consumerUnackedCount += 1 }
+        guard let timer = consumerTimeoutTimer else { return checkConsumerTimeout() }
+        if let queueTimeout = handle.queue.settings.consumerTimeout,
+            queueTimeout < (timer.time - engine.loop.now).wholeMilliseconds
+        {
+            engine.loop.cancel(timer.token)
+            checkConsumerTimeout()
         }
     }
 
     /// A reply is delivered at most once: a client that does not read loses it.
     func deliverReply(_ message: Message) {
-        guard let replies, client.takesReplies else { return }
+        guard let replies, client.acceptsReplies else { return }
         lastTag += 1
-        send(MethodId(60, 60), message) {
+        send(MethodId(60, methodId: 60), message: message) {
             $0.write(name: replies.tag)
-            writeOrigin(of: message, isRedelivered: false, to: &$0)
+            writeDeliveryFields(of: message, isRedelivered: false, to: &$0)
         }
     }
 
-    func get(from name: Name, needsAcknowledgement: Bool, _ method: ClientMethod) throws(AmqpError) {
+    func get(from name: ShortString, needsAcknowledgement: Bool, method: ClientMethod) throws(AmqpError) {
         let queue = try queue(name, for: .basicGet)
         guard queue.declared.kind != .stream else {
-            throw AmqpError(.notImplemented, "basic.get not supported by stream queues \(queue.title)")
+            throw AmqpError(.notImplemented, explanation: "basic.get not supported by stream queues \(queue.title)")
         }
-        guard queue.declared.kind != .quorum || !queue.declared.hasOneActiveConsumer else {
+        guard queue.declared.kind != .quorum || !queue.declared.hasSingleActiveConsumer else {
             throw AmqpError(
                 .resourceLocked,
-                "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer"
+                explanation:
+                    "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer"
             )
         }
-        ask(.get, of: queue, method) { [self] answer throws(AmqpError) in
-            guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
-            guard let entry = answer.entry else {
-                host.count(.gotNothing)
-                return isOpen ? client.send(Frame.method(MethodId(60, 72), on: number) { $0.write(name: "") }) : ()
+        sendRequest(.get, of: queue, method: method) { [self] response throws(AmqpError) in
+            guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
+            guard let entry = response.entry else {
+                engine.count(.gotNothing)
+                return isOpen
+                    ? client.send(Frame.method(MethodId(60, methodId: 72), on: number) { $0.write(name: "") }) : ()
             }
-            let handle = host.handle(of: queue)
-            guard isOpen else { return handle.dispose(entry.id, consumer: 0, .unsent) }
-            handle.hold(entry.mark, consumer: 0)
-            keep(entry, of: handle, consumer: 0, isHeld: needsAcknowledgement)
-            send(MethodId(60, 71), entry.message, properties: properties(of: entry, in: queue)) {
-                writeOrigin(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
-                $0.writeInteger(UInt32(clamping: answer.readyCount))
+            let handle = engine.handle(of: queue)
+            guard isOpen else { return handle.dispose(entry.id, consumer: 0, disposition: .unsent) }
+            handle.trackUnacked(entry.ref, consumer: 0)
+            recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
+            send(MethodId(60, methodId: 71), message: entry.message, properties: properties(of: entry, in: queue)) {
+                writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
+                $0.writeInteger(UInt32(clamping: response.readyCount))
             }
         }
     }
 
-    private func writeOrigin(of message: Message, isRedelivered: Bool, to writer: inout ByteWriter) {
+    private func writeDeliveryFields(of message: Message, isRedelivered: Bool, to writer: inout ByteWriter) {
         writer.writeInteger(lastTag)
         writer.write(bits: isRedelivered)
         writer.write(name: message.exchange)
         writer.write(name: message.keys[0])
     }
 
-    /// A quorum queue says how often a message has come back, and a stream where it is; nil for the properties as they are.
+    /// Adds `x-delivery-count` for quorum queues and `x-stream-offset` for streams. Returns nil if nothing changes.
     private func properties(of entry: QueuedMessage, in queue: QueueDefinition) -> ByteSlice? {
         let kind = queue.declared.kind
-        guard kind == .stream || kind == .quorum && entry.returnCount > 0,
+        guard kind == .stream || kind == .quorum && entry.requeueCount > 0,
             var properties = try? Properties(entry.message.properties)
         else { return nil }
         var headers = properties.headers ?? [:]
         if kind == .stream {
             headers["x-stream-offset"] = .long(Int(entry.id))
-            properties[.deliveryMode] = properties[.deliveryMode] ?? Name([1])
+            properties[.deliveryMode] = properties[.deliveryMode] ?? ShortString([1])
         } else {
-            headers["x-delivery-count"] = .long(entry.returnCount)
+            headers["x-delivery-count"] = .long(entry.requeueCount)
         }
         properties.headers = headers
         return properties.encoded
     }
 
-    /// Closes the channel when it has held a message for too long, since that keeps all later ones on the disk.
-    private func watchHeld() {
-        let usual = host.node.configuration.int("martlet.amqp.consumer.timeout.ms")
-        let ends = (held.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
-            let limit = min(delivery.handle.queue.settings.holdTimeMax ?? (usual == 0 ? .max : usual), Message.millisecondsMax)
+    /// Closes the channel if a message stays unacked too long, because it keeps all later messages on disk.
+    private func checkConsumerTimeout() {
+        let defaultTimeout = engine.node.configuration.int("martlet.amqp.consumer.timeout.ms")
+        let ends = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
+            let limit = min(
+                delivery.handle.queue.settings.consumerTimeout ?? (defaultTimeout == 0 ? .max : defaultTimeout),
+                Message.maxTtlMilliseconds)
             return (time: delivery.time + .milliseconds(limit), limit: limit)
         }
-        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else { return heldTimer = nil }
-        guard end <= host.loop.now else {
-            // A policy may shorten the time, and a later message may have the usual one.
-            let delay = min(end - host.loop.now, .milliseconds(usual == 0 ? 60_000 : min(usual, 60_000)))
-            return heldTimer = (host.after(delay) { [self] in watchHeld() }, host.loop.now + delay)
+        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else {
+            consumerTimeoutTimer = nil
+            return
+        }
+        guard end <= engine.loop.now else {
+            // Check periodically: a policy may shorten the timeout, and a later delivery may use the default.
+            let delay = min(
+                end - engine.loop.now, .milliseconds(defaultTimeout == 0 ? 60_000 : min(defaultTimeout, 60_000)))
+            consumerTimeoutTimer = (engine.after(delay) { [self] in checkConsumerTimeout() }, engine.loop.now + delay)
+            return
         }
         client.fail(
             self,
-            AmqpError(
+            error: AmqpError(
                 .preconditionFailed,
-                "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
+                explanation:
+                    "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
                     + " martlet.amqp.consumer.timeout.ms or the consumer-timeout of the queue"))
     }
 
@@ -238,38 +261,42 @@ extension AmqpChannel {
 
     func acknowledge(_ acknowledgement: Acknowledgement) throws(AmqpError) {
         let deliveries: [Delivery]
-        if acknowledgement.isMultiple, acknowledgement.tag == 0 || held[acknowledgement.tag] != nil {
-            deliveries = takeHeld(upTo: acknowledgement.tag == 0 ? lastTag : acknowledgement.tag)
-        } else if let delivery = held.removeValue(forKey: acknowledgement.tag) {
+        if acknowledgement.isMultiple, acknowledgement.tag == 0 || unacked[acknowledgement.tag] != nil {
+            deliveries = takeUnacked(upTo: acknowledgement.tag == 0 ? lastTag : acknowledgement.tag)
+        } else if let delivery = unacked.removeValue(forKey: acknowledgement.tag) {
             deliveries = [delivery]
         } else {
-            throw AmqpError(.preconditionFailed, "unknown delivery tag \(acknowledgement.tag)")
+            throw AmqpError(.preconditionFailed, explanation: "unknown delivery tag \(acknowledgement.tag)")
         }
-        guard mode == .transactional else { return finish(deliveries, acknowledgement.outcome) }
+        guard mode == .transactional else { return settle(deliveries, outcome: acknowledgement.outcome) }
         if !deliveries.isEmpty { uncommittedAcknowledgements.append((deliveries, acknowledgement.outcome)) }
     }
 
-    func recover(requeues: Bool, _ method: ClientMethod) throws(AmqpError) {
-        guard requeues else { throw AmqpError(.notImplemented, "requeue=false") }
+    func recover(requeues: Bool, method: ClientMethod) throws(AmqpError) {
+        guard requeues else { throw AmqpError(.notImplemented, explanation: "requeue=false") }
         respond(to: method)
-        finish(takeHeld(upTo: lastTag), .requeued)
+        settle(takeUnacked(upTo: lastTag), outcome: .requeued)
     }
 
     /// Removes the deliveries up to `tag`, and returns them in their order.
-    func takeHeld(upTo tag: UInt64) -> [Delivery] {
-        guard tag >= firstHeld else { return [] }
-        let tags = tag - firstHeld < held.count ? Array(firstHeld...tag) : held.keys.filter { $0 <= tag }.sorted()
-        firstHeld = tag + 1
-        return tags.compactMap { held.removeValue(forKey: $0) }
+    func takeUnacked(upTo tag: UInt64) -> [Delivery] {
+        guard tag >= firstUnackedTag else { return [] }
+        let tags =
+            tag - firstUnackedTag < unacked.count
+            ? Array(firstUnackedTag...tag) : unacked.keys.filter { $0 <= tag }.sorted()
+        firstUnackedTag = tag + 1
+        return tags.compactMap { unacked.removeValue(forKey: $0) }
     }
 
-    func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
+    func settle(_ deliveries: [Delivery], outcome: Acknowledgement.Outcome) {
         let disposition: Disposition =
-            outcome == .done ? .done : outcome == .rejected ? .rejected : client.terms.isCarrier ? .unsent : .requeued
-        if outcome == .done { host.count(.acknowledged, deliveries.count) }
+            outcome == .acknowledged
+            ? .acknowledged
+            : outcome == .rejected ? .rejected : client.parameters.requeuesAsUndelivered ? .unsent : .requeued
+        if outcome == .acknowledged { engine.count(.acknowledged, count: deliveries.count) }
         for delivery in deliveries {
-            if delivery.consumer != 0 { consumedCount -= 1 }
-            delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition)
+            if delivery.consumer != 0 { consumerUnackedCount -= 1 }
+            delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition: disposition)
             touch(delivery.handle)
         }
         deliverParked()

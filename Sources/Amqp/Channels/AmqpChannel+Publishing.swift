@@ -1,28 +1,28 @@
-// What a channel does with the messages that its client publishes: checks and routes them, and confirms them or keeps them for a commit.
+// The publishing side of a channel: validation, routing, publisher confirms and transactions.
 
 import Basics
 import Bytes
 import Environment
 import Monitoring
 
-/// A message with the queues that it was routed to when it came.
+/// A message and the route computed when it arrived.
 struct RoutedMessage {
     let message: Message
     let isMandatory: Bool
     let route: Route
-    /// It is a request or a reply.
-    let isAwaited: Bool
+    /// Whether the message has a reply-to or correlation ID. Such messages never linger.
+    let isRpc: Bool
 
-    /// What counts while it waits for a commit.
-    var weight: Int { message.weight + (route.queues.count + route.waits.count) * 104 }
+    /// Memory charged while the message awaits tx.commit.
+    var memoryBytes: Int { message.memoryBytes + (route.queues.count + route.delays.count) * 104 }
 }
 
-/// The publishes of a channel that the client has no ack or nack for.
-struct Confirms {
-    /// From the tag `first` on. Nil for a publish that waits; true for one that the client knows of.
+/// Tracks a channel's outstanding publisher confirms.
+struct ConfirmTracker {
+    /// One entry per tag, starting at `first`: nil while pending, true once confirmed.
     private var states: ArraySlice<Bool?> = []
     private var first: UInt64 = 1
-    /// Tags with a fate that the client does not know yet.
+    /// Completed publishes whose confirms have not been sent.
     private var due: [(tag: UInt64, isStored: Bool)] = []
 
     mutating func add() -> UInt64 {
@@ -30,20 +30,23 @@ struct Confirms {
         return first + UInt64(states.count) - 1
     }
 
-    /// Returns whether it is the first since `takeDue`.
+    /// Records an outcome. Returns whether it is the first since `takeDue`.
     mutating func finish(_ tag: UInt64, isStored: Bool) -> Bool {
         due.append((tag, isStored))
         return due.count == 1
     }
 
-    /// Returns what to send, in order. One ack stands for several where no earlier publish is open.
+    /// Returns the confirms to send, in order. Acks are combined when no earlier publish is pending.
     mutating func takeDue() -> [(tag: UInt64, isStored: Bool, isMultiple: Bool)] {
         var frames: [(tag: UInt64, isStored: Bool, isMultiple: Bool)] = []
         var joinsLast = false
         for (tag, isStored) in exchange(&due, with: []).sorted(by: { $0.tag < $1.tag }) {
             let isFirst = tag == first
             states[states.startIndex + Int(tag - first)] = true
-            while states.first == .some(true) { (states, first) = (states.dropFirst(), first + 1) }
+            while states.first == .some(true) {
+                states = states.dropFirst()
+                first += 1
+            }
             if isFirst, isStored, joinsLast {
                 frames[frames.count - 1] = (tag, true, true)
             } else {
@@ -57,32 +60,35 @@ struct Confirms {
 }
 
 extension AmqpChannel {
-    /// Who consumes it gets direct replies, and names it as reply-to.
-    static let replyQueue: Name = "amq.rabbitmq.reply-to"
-    /// The address of a channel that waits for them begins so, and goes on with the id of its broker.
+    /// The pseudo-queue for direct reply-to.
+    static let replyQueue: ShortString = "amq.rabbitmq.reply-to"
+    /// The prefix of a direct reply-to address. The broker ID follows it.
     static let replyPrefix = "amq.rabbitmq.reply-to."
-    static let noRoomForTransaction = AmqpError(
-        .preconditionFailed, "the queues have no room for this transaction (martlet.amqp.queues.max.bytes)")
+    static let transactionTooLarge = AmqpError(
+        .preconditionFailed, explanation: "the queues have no room for this transaction (martlet.amqp.queues.max.bytes)"
+    )
 
-    /// Returns whether the command is done with its memory. Else it counts until the message has its fate, so that a client cannot send
-    /// faster than the logs write.
-    func publish(_ publication: Publication, _ command: Command) throws(AmqpError) -> Bool {
-        let routed = try route(publication, command.content)
-        published.add(1, at: host.loop.now)
-        host.countReceived(routed, isForConfirm: mode == .confirming)
+    /// Returns whether the command's memory can be released now. Otherwise it is held until the publish completes, so
+    /// that a client cannot outrun the logs.
+    func publish(_ publication: Publication, command: Command) throws(AmqpError) -> Bool {
+        let routed = try route(publication, content: command.content)
+        published.add(1, at: engine.loop.now)
+        engine.countReceived(routed, isForConfirm: mode == .confirming)
         guard mode != .transactional else {
             uncommittedMessages.append(routed)
-            host.messageMemory.used += routed.weight
-            guard !host.messageMemory.isExceeded else { throw AmqpChannel.noRoomForTransaction }
+            engine.messageMemory.used += routed.memoryBytes
+            guard !engine.messageMemory.isExceeded else { throw AmqpChannel.transactionTooLarge }
             return true
         }
-        let (tag, byteCount) = (mode == .confirming ? confirms.add() : nil, command.byteCount)
+        let tag = mode == .confirming ? confirms.add() : nil
+        let byteCount = command.byteCount
         client.beginPublish(byteCount, to: routed.route.queues.first?.id)
-        let mayWait = pace.admits(at: host.loop.now, isEarly: openCount > 0, lastWait: host.linger.lastWait)
-        enqueue(routed, mayWait: mayWait && !routed.isAwaited) { [self] fate in
+        let mayLinger = adaptiveLinger.shouldLinger(
+            at: engine.loop.now, isPipelined: pendingPublishCount > 0, lastWait: engine.linger.lastWait)
+        enqueue(routed, mayLinger: mayLinger && !routed.isRpc) { [self] outcome in
             client.finishPublish(byteCount)
-            if tag != nil { host.count(.confirmed) }
-            if let tag, confirms.finish(tag, isStored: fate == .stored) { client.confirmSoon(self) }
+            if tag != nil { engine.count(.confirmed) }
+            if let tag, confirms.finish(tag, isStored: outcome == .stored) { client.scheduleConfirms(self) }
         }
         return false
     }
@@ -90,120 +96,134 @@ extension AmqpChannel {
     func sendConfirms() {
         for (tag, isStored, isMultiple) in confirms.takeDue() where client.has(self) {
             client.send(
-                Frame.method(isStored ? MethodId(60, 80) : MethodId(60, 120), on: number) {
+                Frame.method(isStored ? MethodId(60, methodId: 80) : MethodId(60, methodId: 120), on: number) {
                     $0.writeInteger(tag)
                     $0.write(bits: isMultiple)
                 })
         }
     }
 
-    private func route(_ publication: Publication, _ content: Command.Content?) throws(AmqpError) -> RoutedMessage {
-        guard !publication.isImmediate else { throw AmqpError(.notImplemented, "immediate=true") }
+    private func route(_ publication: Publication, content: Command.Content?) throws(AmqpError) -> RoutedMessage {
+        guard !publication.isImmediate else { throw AmqpError(.notImplemented, explanation: "immediate=true") }
         let name = publication.exchange
-        try client.require(.write, .exchange(name), for: .basicPublish)
+        try client.require(.write, subject: .exchange(name), for: .basicPublish)
         if !name.isEmpty, case let exchange = try virtualHost.exchange(name), exchange.declaration.isInternal {
-            throw AmqpError(.accessRefused, "cannot publish to internal \(exchange.title)")
+            throw AmqpError(.accessRefused, explanation: "cannot publish to internal \(exchange.title)")
         }
         switch content {
         case nil: preconditionFailure("a publish is a command only with its content")
         case .tooLarge(let size):
             throw AmqpError(
-                .preconditionFailed, "message size \(size) is larger than configured max size \(CommandAssembler.bodyMax)")
+                .preconditionFailed,
+                explanation: "message size \(size) is larger than configured max size \(CommandAssembler.maxBodyBytes)")
         case .message(let given, let body):
             var properties = try checked(given)
-            var (keys, hidden, source) = ([publication.key], [Name](), Message.Source.amqp)
+            var keys = [publication.key]
+            var bccKeys: [ShortString] = []
+            var source = Message.Source.amqp
             if let headers = given.headers {
-                (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
+                (keys, bccKeys) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
                 if headers["BCC"] != nil { properties.headers?["BCC"] = nil }
                 if headers["x-death"] != nil { source = .republished }
             }
-            try client.require(.write, keys: keys + hidden, of: name, for: .basicPublish)
+            try client.require(.write, keys: keys + bccKeys, of: name, for: .basicPublish)
             return RoutedMessage(
-                message: Message(exchange: name, keys: keys, properties, body: body, from: source),
+                message: Message(exchange: name, keys: keys, properties: properties, body: body, from: source),
                 isMandatory: publication.isMandatory,
-                route: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps),
-                isAwaited: given[.replyTo] != nil || given[.correlationId] != nil)
+                route: virtualHost.route(
+                    from: name, keys: keys + bccKeys, properties: given, steps: &engine.routingSteps),
+                isRpc: given[.replyTo] != nil || given[.correlationId] != nil)
         }
     }
 
     /// Returns the properties as consumers get them.
     private func checked(_ given: Properties) throws(AmqpError) -> Properties {
-        if let user = given[.userId], user != client.terms.user, !client.terms.isImpersonator {
+        if let user = given[.userId], user != client.parameters.user, !client.parameters.isImpersonator {
             throw AmqpError(
-                .preconditionFailed, "user_id property set to '\(user)' but authenticated user was '\(client.terms.user)'")
+                .preconditionFailed,
+                explanation: "user_id property set to '\(user)' but authenticated user was '\(client.parameters.user)'")
         }
-        if let text = given[.expiration], case let time = Int(text.description), !(0...Message.millisecondsMax).contains(time ?? -1)
+        if let text = given[.expiration], case let time = Int(text.description),
+            !(0...Message.maxTtlMilliseconds).contains(time ?? -1)
         {
             let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
-            throw AmqpError(.preconditionFailed, "invalid expiration '\(text)': \(term)")
+            throw AmqpError(.preconditionFailed, explanation: "invalid expiration '\(text)': \(term)")
         }
         guard given[.replyTo] == AmqpChannel.replyQueue else { return given }
-        guard let replies else { throw AmqpError(.preconditionFailed, "fast reply consumer does not exist") }
+        guard let replies else {
+            throw AmqpError(.preconditionFailed, explanation: "fast reply consumer does not exist")
+        }
         var properties = given
         properties[.replyTo] = replies.address
         return properties
     }
 
-    private func keys(in header: Name, of properties: Properties) throws(AmqpError) -> [Name] {
+    private func keys(in header: ShortString, of properties: Properties) throws(AmqpError) -> [ShortString] {
         guard let value = properties.headers?[header] else { return [] }
-        guard case .array(let keys) = value, keys.count < VirtualHost.keysMax / 2 else {
+        guard case .array(let keys) = value, keys.count < VirtualHost.maxKeys / 2 else {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an array of fewer than \(VirtualHost.keysMax / 2) keys"
+                explanation:
+                    "invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an array of fewer than \(VirtualHost.maxKeys / 2) keys"
             )
         }
         return keys.compactMap(\.name)
     }
 
     /// The broker whose channel may wait for direct replies at `address`.
-    private func replyBroker(_ address: Name) -> NodeId? {
-        guard virtualHost.replyChannels[address] == nil else { return host.nodeId }
+    private func replyBroker(_ address: ShortString) -> NodeId? {
+        guard virtualHost.replyChannels[address] == nil else { return engine.nodeId }
         let node = address.description.split(separator: ".").dropFirst(3).first.flatMap { Int32($0) }.map { NodeId($0) }
-        return node.flatMap { $0 != host.nodeId && host.mailroom.reaches($0) ? $0 : nil }
+        return node.flatMap { $0 != engine.nodeId && engine.peerTransport.canSend($0) ? $0 : nil }
     }
 
     /// Responds to the declare of a direct reply address if a channel waits there.
-    func findRequester(at address: Name, _ method: ClientMethod) {
-        let finish = waiting(method) { [self] (reports: [FieldTable]) throws(AmqpError) in
+    func findRequester(at address: ShortString, method: ClientMethod) {
+        let finish = suspend(method) { [self] (reports: [FieldTable]) throws(AmqpError) in
             guard reports.contains(where: { $0["requester"]?.isTrue ?? false }) else {
-                throw AmqpError(.notFound, "no \(Title.queue(address, in: virtualHost.name))")
+                throw AmqpError(.notFound, explanation: "no \(ResourceTitle.queue(address, in: virtualHost.name))")
             }
-            respond(to: method, declared: address, Answer(consumerCount: 1))
+            respond(to: method, declared: address, response: QueueResponse(consumerCount: 1))
         }
-        let question: FieldTable = ["requester": .table(["vhost": .text(virtualHost.name.bytes), "name": .text(address.bytes)])]
-        host.surveys.ask(question, of: replyBroker(address).map { [$0] } ?? [], then: finish)
+        let query: FieldTable = [
+            "requester": .table(["vhost": .text(virtualHost.name.bytes), "name": .text(address.bytes)])
+        ]
+        engine.clusterQueries.send(query, of: replyBroker(address).map { [$0] } ?? [], completion: finish)
     }
 
-    /// `then` gets the worst fate that the message has in its queues; the others keep it.
-    private func enqueue(_ routed: RoutedMessage, mayWait: Bool = false, then: @escaping (Fate) -> Void) {
+    /// Publishes or returns the message, and reports the worst outcome. A failure in one queue does not undo the
+    /// others.
+    private func enqueue(
+        _ routed: RoutedMessage, mayLinger: Bool = false, completion: @escaping (PublishOutcome) -> Void
+    ) {
         let message = routed.message
         if routed.route.isEmpty, message.exchange.isEmpty, message.keys[0].hasPrefix(AmqpChannel.replyPrefix) {
-            if let node = replyBroker(message.keys[0]), host.mailroom.hasRoom(for: node) {
-                host.mailroom.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
+            if let node = replyBroker(message.keys[0]), engine.peerTransport.hasCapacity(for: node) {
+                engine.peerTransport.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
             }
         } else if routed.route.isEmpty, !routed.isMandatory {
-            host.count(.dropped)
+            engine.count(.dropped)
         } else if routed.route.isEmpty {
-            host.count(.returned)
-            send(MethodId(60, 50), message) {
+            engine.count(.returned)
+            send(MethodId(60, methodId: 50), message: message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }
             }
         }
-        openCount += 1
-        host.publish(message, by: routed.route, mayWait: mayWait) { [self] fate in
-            then(fate)
-            openCount -= 1
-            if openCount == 0 { for waiter in exchange(&onPublished, with: []) { waiter() } }
+        pendingPublishCount += 1
+        engine.publish(message, by: routed.route, mayLinger: mayLinger) { [self] outcome in
+            completion(outcome)
+            pendingPublishCount -= 1
+            if pendingPublishCount == 0 { for waiter in exchange(&onPublished, with: []) { waiter() } }
         }
     }
 
     // MARK: Modes
 
-    func select(_ wanted: Mode, _ method: ClientMethod) throws(AmqpError) {
+    func select(_ wanted: Mode, method: ClientMethod) throws(AmqpError) {
         guard mode == .plain || mode == wanted else {
             let change = wanted == .confirming ? "tx to confirm" : "confirm to tx"
-            throw AmqpError(.preconditionFailed, "cannot switch from \(change) mode")
+            throw AmqpError(.preconditionFailed, explanation: "cannot switch from \(change) mode")
         }
         mode = wanted
         respond(to: method)
@@ -211,45 +231,55 @@ extension AmqpChannel {
 
     /// Responds when all of the transaction is stored. It is not atomic over queues.
     func commit(_ method: ClientMethod) throws(AmqpError) {
-        guard mode == .transactional else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
-        var worst = Fate.stored
+        guard mode == .transactional else {
+            throw AmqpError(.preconditionFailed, explanation: "channel is not transactional")
+        }
+        var worst = PublishOutcome.stored
         for routed in exchange(&uncommittedMessages, with: []) {
-            enqueue(routed) { [host, weight = routed.weight] fate in
-                worst = max(worst, fate)
-                host.messageMemory.used -= weight
+            enqueue(routed) { [engine, memoryBytes = routed.memoryBytes] publishOutcome in
+                worst = max(worst, publishOutcome)
+                engine.messageMemory.used -= memoryBytes
             }
         }
-        // Acknowledgements are applied only after the publishes are stored. Otherwise a failure between the two would lose a message
-        // that the client has consumed and republished.
+        // Acknowledgements are applied only after the publishes are stored. Otherwise a failure between the two would
+        // lose a message that the client has consumed and republished.
         let isStored = { worst == .stored }
         awaitCommitStep(method, if: isStored) { [self] in
             guard !uncommittedAcknowledgements.isEmpty else { return respond(to: method) }
-            for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) { finish(deliveries, outcome) }
+            for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) {
+                settle(deliveries, outcome: outcome)
+            }
             awaitCommitStep(method, if: isStored) { self.respond(to: method) }
         }
     }
 
-    /// Flushes the channel, then continues with `next`. Closes the channel if the flush times out or a publish was not stored.
-    private func awaitCommitStep(_ method: ClientMethod, if isStored: @escaping () -> Bool, then next: @escaping () -> Void) {
-        let finish = waiting(method) { (isInTime: Bool) throws(AmqpError) in
-            guard isInTime, isStored() else { throw AmqpError(.preconditionFailed, "partial tx completion") }
+    /// Flushes the channel, then continues with `next`. Closes the channel if the flush times out or a publish was not
+    /// stored.
+    private func awaitCommitStep(_ method: ClientMethod, if isStored: @escaping () -> Bool, next: @escaping () -> Void)
+    {
+        let finish = suspend(method) { (isInTime: Bool) throws(AmqpError) in
+            guard isInTime, isStored() else {
+                throw AmqpError(.preconditionFailed, explanation: "partial tx completion")
+            }
             next()
         }
-        flush(within: QueueHandle.timeout * 2, then: finish)
+        flush(within: QueueHandle.timeout * 2, completion: finish)
     }
 
     func rollback(_ method: ClientMethod) throws(AmqpError) {
-        guard mode == .transactional else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
-        forgetUncommitted()
+        guard mode == .transactional else {
+            throw AmqpError(.preconditionFailed, explanation: "channel is not transactional")
+        }
+        discardUncommitted()
         respond(to: method)
     }
 
-    /// The channel holds again what was acknowledged since the last commit.
-    func forgetUncommitted() {
+    /// Discards uncommitted publishes and restores uncommitted acknowledgements to unacked.
+    func discardUncommitted() {
         for delivery in exchange(&uncommittedAcknowledgements, with: []).flatMap(\.deliveries) {
-            held[delivery.tag] = delivery
-            firstHeld = min(firstHeld, delivery.tag)
+            unacked[delivery.tag] = delivery
+            firstUnackedTag = min(firstUnackedTag, delivery.tag)
         }
-        host.messageMemory.used -= exchange(&uncommittedMessages, with: []).reduce(0) { $0 + $1.weight }
+        engine.messageMemory.used -= exchange(&uncommittedMessages, with: []).reduce(0) { $0 + $1.memoryBytes }
     }
 }

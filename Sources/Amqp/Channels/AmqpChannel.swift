@@ -1,77 +1,80 @@
-// A channel: handles its methods one after the other. While one waits for a leader or for the controller, the later ones of this channel wait,
-// too. The extensions have what concerns definitions and messages.
+// An AMQP channel. Methods run in order: while one waits for a queue leader or the controller, later ones are queued.
+// Extensions implement declarations, publishing and consuming.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Bytes
 import Environment
 
 final class AmqpChannel {
-    static let weight = 640
-    /// For how long the end of a channel waits for its messages and acknowledgements to be stored.
-    private static let closeTime = Duration.seconds(10)
+    static let memoryBytes = 640
+    /// How long closing waits for publishes and acknowledgements to be stored.
+    private static let closeTimeout = Duration.seconds(10)
 
-    /// What the client learns of its publishes.
+    /// How publishes are acknowledged.
     enum Mode {
         case plain
-        /// Each gets an ack or a nack.
+        /// Each publish gets an ack or a nack.
         case confirming
         /// Publishes and acknowledgements wait for a commit.
         case transactional
     }
 
     let number: UInt16
-    let client: AmqpClient
-    let host: AmqpHost
+    let client: AmqpConnectionState
+    let engine: AmqpEngine
     let virtualHost: VirtualHost
     var mode = Mode.plain
-    var confirms = Confirms()
-    var pace = Pace()
+    var confirms = ConfirmTracker()
+    var adaptiveLinger = AdaptiveLinger()
     var published = Meter()
     var delivered = Meter()
-    /// Publishes that do not have their fates, and who waits until there is none.
-    var openCount = 0
+    /// Publishes in progress. `onPublished` runs when this reaches zero.
+    var pendingPublishCount = 0
     var onPublished: [() -> Void] = []
     var uncommittedMessages: [RoutedMessage] = []
     var uncommittedAcknowledgements: [(deliveries: [Delivery], outcome: Acknowledgement.Outcome)] = []
-    var consumers: [Name: Consumer] = [:]
+    var consumers: [ShortString: Consumer] = [:]
     /// The consumer of direct replies, and the address at which others reach it.
-    var replies: (tag: Name, address: Name)?
-    /// Deliveries that are not acknowledged, by their tags: `firstHeld <= tag <= lastTag`.
-    var held: [UInt64: Delivery] = [:]
-    var firstHeld: UInt64 = 1
+    var replies: (tag: ShortString, address: ShortString)?
+    /// Deliveries that are not acknowledged, by their tags: `firstUnackedTag <= tag <= lastTag`.
+    var unacked: [UInt64: Delivery] = [:]
+    var firstUnackedTag: UInt64 = 1
     var lastTag: UInt64 = 0
-    /// Deliveries that each later consumer may hold, and all consumers together; 0 for any number.
+    /// Prefetch limits for each new consumer and for the whole channel. Zero means unlimited.
     var prefetch = (each: 0, all: 0)
-    /// Deliveries that consumers hold, including those that a commit will acknowledge.
-    var consumedCount = 0
-    /// Messages for its consumers beyond `prefetch.all`: each leader knows only of its own queue.
+    /// Unacked deliveries to consumers, including those with uncommitted acknowledgements.
+    var consumerUnackedCount = 0
+    /// Deliveries beyond the global prefetch, which leaders cannot enforce because each sees only its own queue.
     var parked: ArraySlice<(entry: QueuedMessage, consumer: Consumer)> = []
-    /// Looks for deliveries that are held too long.
-    var heldTimer: (token: TimerToken, time: Instant)?
+    /// Enforces the consumer timeout.
+    var consumerTimeoutTimer: (token: TimerToken, time: Instant)?
     /// The queue that an empty name stands for.
-    var lastQueue: Name?
-    /// Changes of definitions that the present method has made.
+    var lastQueue: ShortString?
+    /// Definition changes committed by the current method.
     var commitCount = 0
-    /// Commands behind one that waits.
+    /// Commands queued behind a suspended method.
     var backlog: [Command] = []
     private var waitCount = 0
-    /// Tags of consumers whose queues have ended while a method waits. Its response comes first.
-    var endedTags: [Name] = []
-    /// The queues to which it has said something that has no answer.
+    /// Consumers whose queues were deleted while a method was suspended. Their basic.cancel follows its response.
+    var pendingCancelTags: [ShortString] = []
+    /// Queues that were sent acknowledgements or cancels since the last flush.
     private var touched: [Uuid: QueueHandle] = [:]
-    private var touchedMax = 1024
-    /// False once either side has closed the channel. If the broker has, it drops all methods until the client agrees.
+    private var maxTouched = 1024
+    /// False once either side has closed the channel. If the broker did, methods are dropped until close-ok.
     private(set) var isOpen = true
 
-    init(_ number: UInt16, _ client: AmqpClient) {
-        (self.number, self.client, host, virtualHost) = (number, client, client.host, client.virtualHost)
+    init(_ number: UInt16, client: AmqpConnectionState) {
+        self.number = number
+        self.client = client
+        engine = client.engine
+        virtualHost = client.virtualHost
     }
 
-    var isWaiting: Bool { waitCount > 0 }
+    var isSuspended: Bool { waitCount > 0 }
 
-    /// Returns whether the command is done with its memory. Else it tells the client when it is.
+    /// Returns whether the command's memory can be released now. Otherwise the channel releases it later.
     func handle(_ command: Command) throws(AmqpError) -> Bool {
         let method = command.method
         guard isOpen else {
@@ -81,130 +84,142 @@ final class AmqpChannel {
         }
         commitCount = 0
         switch method.kind {
-        case .publish(let publication): return try publish(publication, command)
+        case .publish(let publication): return try publish(publication, command: command)
         case .acknowledge(let acknowledgement): try acknowledge(acknowledgement)
         case .closeChannel: close(method)
         case .flow(let isActive):
-            guard isActive else { throw AmqpError(.notImplemented, "active=false") }
+            guard isActive else { throw AmqpError(.notImplemented, explanation: "active=false") }
             respond(to: method) { $0.write(bits: true) }
-        case .declareExchange(let declaration): try declare(declaration, method)
-        case .deleteExchange(let name, let ifUnused): try deleteExchange(name.withoutLineEnds, ifUnused: ifUnused, method)
-        case .declareQueue(let declaration): try declare(declaration, method)
-        case .purge(let name): try purge(name, method)
-        case .deleteQueue(let name, let ifUnused, let ifEmpty): try deleteQueue(name, ifUnused: ifUnused, ifEmpty: ifEmpty, method)
-        case .bind(let binding): try bind(checked(binding, isUnbind: false), method)
-        case .unbind(let binding): try unbind(checked(binding, isUnbind: true), method)
-        case .selectConfirms: try select(.confirming, method)
-        case .selectTransactions: try select(.transactional, method)
+        case .declareExchange(let declaration): try declare(declaration, method: method)
+        case .deleteExchange(let name, let ifUnused):
+            try deleteExchange(name.withoutLineEnds, ifUnused: ifUnused, method: method)
+        case .declareQueue(let declaration): try declare(declaration, method: method)
+        case .purge(let name): try purge(name, method: method)
+        case .deleteQueue(let name, let ifUnused, let ifEmpty):
+            try deleteQueue(name, ifUnused: ifUnused, ifEmpty: ifEmpty, method: method)
+        case .bind(let binding): try bind(checked(binding, isUnbind: false), method: method)
+        case .unbind(let binding): try unbind(checked(binding, isUnbind: true), method: method)
+        case .selectConfirms: try select(.confirming, method: method)
+        case .selectTransactions: try select(.transactional, method: method)
         case .commit: try commit(method)
         case .rollback: try rollback(method)
-        case .qos(let size, let count, let isGlobal): try setPrefetch(size: size, count: Int(count), isGlobal: isGlobal, method)
-        case .consume(let subscription): try consume(subscription, method)
-        case .cancel(let tag): cancel(tag, method)
-        case .get(let name, let needsAcknowledgement): try get(from: name, needsAcknowledgement: needsAcknowledgement, method)
-        case .recover(let requeues): try recover(requeues: requeues, method)
+        case .qos(let size, let count, let isGlobal):
+            try setPrefetch(size: size, count: Int(count), isGlobal: isGlobal, method: method)
+        case .consume(let subscription): try consume(subscription, method: method)
+        case .cancel(let tag): cancel(tag, method: method)
+        case .get(let name, let needsAcknowledgement):
+            try get(from: name, needsAcknowledgement: needsAcknowledgement, method: method)
+        case .recover(let requeues): try recover(requeues: requeues, method: method)
         case .ignored: break
-        default: throw AmqpError(.commandInvalid, "unimplemented method")
+        default: throw AmqpError(.commandInvalid, explanation: "unimplemented method")
         }
         return true
     }
 
-    func respond(to method: ClientMethod, _ fields: (inout ByteWriter) -> Void = { _ in }) {
-        if method.wantsResponse, isOpen { client.send(Frame.method(method.responseId, on: number, fields)) }
+    func respond(to method: ClientMethod, fields: (inout ByteWriter) -> Void = { _ in }) {
+        if method.wantsResponse, isOpen { client.send(Frame.method(method.responseId, on: number, fields: fields)) }
     }
 
     /// Sends a method with the content of `message`.
-    func send(_ id: MethodId, _ message: Message, properties: ByteSlice? = nil, _ fields: (inout ByteWriter) -> Void) {
-        client.send(Frame.method(id, on: number, fields))
-        client.send(Frame.content(properties ?? message.properties, message.body, on: number, frameMax: client.terms.frameMax))
+    func send(_ id: MethodId, message: Message, properties: ByteSlice? = nil, fields: (inout ByteWriter) -> Void) {
+        client.send(Frame.method(id, on: number, fields: fields))
+        client.send(
+            Frame.content(
+                properties ?? message.properties, body: message.body, on: number, maxFrame: client.parameters.maxFrame))
     }
 
-    // MARK: Waiting
+    // MARK: Suspended methods
 
-    /// Returns what goes on with `method` later. No other method of the channel begins before that has run; the channel may end meanwhile.
-    func waiting<Value>(_ method: ClientMethod, _ then: @escaping (Value) throws(AmqpError) -> Void) -> (Value) -> Void {
+    /// Suspends the channel and returns the continuation of `method`. No other method starts until it has run, but the
+    /// channel may close.
+    func suspend<Value>(_ method: ClientMethod, completion: @escaping (Value) throws(AmqpError) -> Void) -> (Value) ->
+        Void
+    {
         waitCount += 1
         return { [self] value in
             waitCount -= 1
             do throws(AmqpError) {
-                try then(value)
+                try completion(value)
             } catch {
-                if isOpen { client.fail(self, error.at(method.id)) }
+                if isOpen { client.fail(self, error: error.at(method.id)) }
             }
-            guard !isWaiting else { return }
+            guard !isSuspended else { return }
             sendCancels()
             client.resume(exchange(&backlog, with: []))
         }
     }
 
-    /// Asks the leader of a queue. `then` gets nil if the queue was deleted meanwhile.
-    func ask(
-        _ question: Question, of queue: QueueDefinition, _ method: ClientMethod, then: @escaping (Answer?) throws(AmqpError) -> Void
+    /// Sends a request to the queue leader. The response is nil if the queue has been deleted.
+    func sendRequest(
+        _ request: QueueRequest, of queue: QueueDefinition, method: ClientMethod,
+        completion: @escaping (QueueResponse?) throws(AmqpError) -> Void
     ) {
-        let finish = waiting(method) { (reply: QueueHandle.Reply) throws(AmqpError) in
+        let finish = suspend(method) { (reply: QueueHandle.Reply) throws(AmqpError) in
             switch reply {
-            case .answered(let answer): try then(answer)
-            case .gone: try then(nil)
+            case .responded(let response): try completion(response)
+            case .queueDeleted: try completion(nil)
             case .timedOut:
-                throw AmqpError(.resourceError, "\(queue.title) has no leader that answers: start its brokers, and try again")
+                throw AmqpError(
+                    .resourceError,
+                    explanation: "\(queue.title) has no leader that answers: start its brokers, and try again")
             }
         }
-        host.handle(of: queue).ask(question, then: finish)
+        engine.handle(of: queue).sendRequest(request, completion: finish)
     }
 
     func touch(_ handle: QueueHandle) {
-        guard touched.updateValue(handle, forKey: handle.queue.id) == nil, touched.count > touchedMax else { return }
-        touched = touched.filter { !$0.value.isGone }
-        touchedMax = max(1024, 2 * touched.count)
+        guard touched.updateValue(handle, forKey: handle.queue.id) == nil, touched.count > maxTouched else { return }
+        touched = touched.filter { !$0.value.isDeleted }
+        maxTouched = max(1024, 2 * touched.count)
     }
 
-    /// `then` runs when the publishes so far have their fates and all else is stored, so that every other client sees it; it learns whether
-    /// that has happened in time. It may run at once.
-    func flush(within time: Duration, then: @escaping (Bool) -> Void) {
-        let handles = exchange(&touched, with: [:]).sorted { $0.key < $1.key }.map(\.value).filter { !$0.isGone }
-        var remaining = handles.count + (openCount > 0 ? 1 : 0)
-        guard remaining > 0 else { return then(true) }
-        let timer = host.after(time) {
+    /// Waits until all publishes have completed and all acknowledgements are stored, so that other clients see them.
+    /// Reports false on timeout. May call back synchronously.
+    func flush(within time: Duration, completion: @escaping (Bool) -> Void) {
+        let handles = exchange(&touched, with: [:]).sorted { $0.key < $1.key }.map(\.value).filter { !$0.isDeleted }
+        var remaining = handles.count + (pendingPublishCount > 0 ? 1 : 0)
+        guard remaining > 0 else { return completion(true) }
+        let timer = engine.after(time) {
             remaining = -1
-            then(false)
+            completion(false)
         }
-        let finish = { [host] in
+        let finish = { [engine] in
             remaining -= 1
             guard remaining == 0 else { return }
-            host.loop.cancel(timer)
-            then(true)
+            engine.loop.cancel(timer)
+            completion(true)
         }
-        if openCount > 0 {
+        if pendingPublishCount > 0 {
             onPublished.append(finish)
-            host.linger.finish()
+            engine.linger.finish()
         }
-        for handle in handles { handle.ask(.flush, within: time + .seconds(1)) { _ in finish() } }
+        for handle in handles { handle.sendRequest(.flush, within: time + .seconds(1)) { _ in finish() } }
     }
 
-    // MARK: End
+    // MARK: Closing
 
     private func close(_ method: ClientMethod) {
         end(
-            then: waiting(method) { [self] in
+            completion: suspend(method) { [self] in
                 client.remove(self)
                 client.send(Frame.method(method.responseId, on: number))
             })
     }
 
-    /// Ends the channel for its client. `then` runs when others see that.
-    func end(then: @escaping (()) -> Void) {
+    /// Closes the channel and calls back once other clients can see the effects.
+    func end(completion: @escaping (()) -> Void) {
         release()
-        flush(within: AmqpChannel.closeTime) { _ in then(()) }
+        flush(within: AmqpChannel.closeTimeout) { _ in completion(()) }
     }
 
-    /// Others get what the channel holds.
+    /// Cancels the consumers and requeues all unacked messages.
     func release() {
         guard isOpen else { return }
         isOpen = false
         endReplies()
-        forgetUncommitted()
-        for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) { remove(consumer) }
-        finish(takeHeld(upTo: lastTag), .requeued)
-        if let timer = heldTimer.take() { host.loop.cancel(timer.token) }
+        discardUncommitted()
+        for consumer in consumers.values.sorted(by: { $0.options.id < $1.options.id }) { remove(consumer) }
+        settle(takeUnacked(upTo: lastTag), outcome: .requeued)
+        if let timer = consumerTimeoutTimer.take() { engine.loop.cancel(timer.token) }
     }
 }

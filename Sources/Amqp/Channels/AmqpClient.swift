@@ -1,6 +1,7 @@
-// An open connection as `AmqpHost` knows it: its commands in their order, its channels, and what its session shall send.
+// The engine's side of an open AMQP connection: pending commands, channels, permission checks, flow control, and the
+// output for its `AmqpSession`.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Authorization
 import Basics
@@ -9,82 +10,83 @@ import Environment
 import Monitoring
 import Operations
 
-/// What a connection has agreed on in its handshake.
-struct ClientTerms: Sendable {
-    var user: Name = ""
-    var virtualHost: Name = "/"
-    /// The user may do everything where it has no rights of its own.
+/// The parameters negotiated in the handshake.
+struct ConnectionParameters: Sendable {
+    var user: ShortString = ""
+    var virtualHost: ShortString = "/"
+    /// The user has full access wherever no explicit permissions are set.
     var isTrusted = false
-    var frameMax = 0
-    var channelsMax = 0
-    /// The client understands a basic.cancel of the broker.
-    var takesCancels = false
-    /// It understands connection.blocked.
-    var takesBlocks = false
-    /// It expects that a prefetch counts for the consumers which its channel has already, as kombu does at every broker but RabbitMQ. Celery
-    /// raises it for each job that waits for its time.
-    var changesPrefetch = false
-    /// Its messages may name any user.
+    var maxFrame = 0
+    var maxChannels = 0
+    /// The client accepts basic.cancel from the broker.
+    var supportsCancelNotify = false
+    /// The client accepts connection.blocked.
+    var supportsBlockedNotify = false
+    /// The client expects basic.qos to apply to existing consumers, as kombu does with every broker except RabbitMQ.
+    /// Celery raises the prefetch for each scheduled task.
+    var appliesQosToExistingConsumers = false
+    /// The client may set any `user-id` property.
     var isImpersonator = false
-    /// It only carries messages to another queue, or to a person who looks at them: what it gives back was not delivered.
-    var isCarrier = false
-    /// Nil for an errand of the management API.
+    /// The client only moves or inspects messages, so its requeues do not count as deliveries.
+    var requeuesAsUndelivered = false
+    /// Nil for an internal connection of the management API.
     var origin: ClientOrigin?
     /// Nil if the audit log already has the request that opened this connection.
     var audit: AmqpAudit?
 }
 
-/// What the management API shows of a connection.
+/// Connection details for the management API.
 struct ClientOrigin: Sendable {
     let peer: SocketAddress
-    let own: SocketAddress
+    let local: SocketAddress
     let isEncrypted: Bool
-    let mechanism: Name
+    let mechanism: ShortString
     let heartbeatSeconds: Int
     let properties: FieldTable
     let time: Timestamp
 }
 
-/// What the host hands a session.
+/// Output from the engine to a session.
 struct ClientOutput: Sendable {
     enum End: Sendable {
-        /// The client has closed the connection, and `pieces` end with the response.
+        /// The client has closed the connection, and `chunks` end with the response.
         case closed
         case failed(AmqpError)
     }
 
-    var pieces: [Outgoing] = []
-    /// Bytes of the commands that are done.
-    var handledCount = 0
+    var chunks: [Outgoing] = []
+    /// Bytes of completed commands.
+    var handledBytes = 0
     var isBlocked = false
-    /// The publishes go to several queues in turn.
-    var isSpread = false
+    /// The last two publishes went to different queues.
+    var targetsMultipleQueues = false
     var end: End?
 }
 
-final class AmqpClient {
+final class AmqpConnectionState {
     /// Unsent bytes at which leaders get no more credit.
-    private static let deliveredMax = 256 << 10
-    /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it reads goes on.
-    private static let unsentMax = 2 * CommandAssembler.bodyMax + (8 << 20)
+    private static let creditPauseBytes = 256 << 10
+    /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it
+    /// reads goes on.
+    private static let maxUnsentBytes = 2 * CommandAssembler.maxBodyBytes + (8 << 20)
     /// Leaders get credit in steps of this size.
     private static let creditStep = 64 << 10
-    /// Shorter frames are copied together, since each piece costs some 150 bytes of its own.
-    private static let pieceMin = 4096
-    private static let allowedMax = 1000
+    /// Shorter frames are coalesced, because each chunk has about 150 bytes of overhead.
+    private static let minChunkBytes = 4096
+    private static let maxCachedPermissions = 1000
 
     private struct Permission: Hashable {
-        let kind: Rights.Kind
+        let kind: Permissions.Kind
         let subject: Destination
         let method: AuditedMethod
     }
 
     let id: UInt64
-    let terms: ClientTerms
-    let host: AmqpHost
+    let parameters: ConnectionParameters
+    let engine: AmqpEngine
     let virtualHost: VirtualHost
     var exclusiveQueues: [Uuid] = []
-    private let hand: (ClientOutput) -> Void
+    private let onOutput: (ClientOutput) -> Void
     private var channels: [UInt16: AmqpChannel] = [:]
     /// Commands that wait for memory, or for the client to read. The session bounds their bytes.
     private var backlog: ArraySlice<Command> = []
@@ -92,16 +94,16 @@ final class AmqpClient {
     /// Channels with confirms to send.
     private var confirming: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
-    private var unsentCount = 0
-    /// The weight of the messages that its channels have parked.
-    private var parkedWeight = 0
-    /// Bytes of its publishes that do not have their fates. After its end they count in the memory of the host.
-    private var publishingCount = 0
-    /// A queue of each of the last two publishes.
+    private var unsentBytes = 0
+    /// Bytes of deliveries parked by the channels.
+    private var parkedBytes = 0
+    /// Bytes of pending publishes. After the connection closes, they count against the engine's message memory.
+    private var publishingBytes = 0
+    /// The first target queue of each of the last two publishes.
     private var targets: (last: Uuid?, before: Uuid?)
-    /// The weight of deliveries for which each leader has got no credit back.
-    private var owed: [NodeId: Int] = [:]
-    /// What the rights of the user allow, as of a revision of them.
+    /// Delivered bytes not yet credited back to each leader.
+    private var pendingCredit: [NodeId: Int] = [:]
+    /// A cache of granted permissions, valid for one revision.
     private var allowed: (revision: Int, permissions: Set<Permission>) = (0, [])
     private(set) var isBlocked = false
     private var isPostponed = false
@@ -109,74 +111,92 @@ final class AmqpClient {
     private var isClosing = false
     private var hasEnded = false
 
-    /// `hand` brings output to the session.
-    init(id: UInt64, _ terms: ClientTerms, _ host: AmqpHost, hand: @escaping (ClientOutput) -> Void) {
-        (self.id, self.terms, self.host, self.hand, virtualHost) = (id, terms, host, hand, host.table.host(terms.virtualHost))
+    /// `onOutput` passes output to the session.
+    init(id: UInt64, parameters: ConnectionParameters, engine: AmqpEngine, onOutput: @escaping (ClientOutput) -> Void) {
+        self.id = id
+        self.parameters = parameters
+        self.engine = engine
+        self.onOutput = onOutput
+        virtualHost = engine.table.host(parameters.virtualHost)
     }
 
-    var takesReplies: Bool { unsentCount < AmqpClient.unsentMax }
+    var acceptsReplies: Bool { unsentBytes < AmqpConnectionState.maxUnsentBytes }
     var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
 
-    func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == host.nodeId && queue.home?.owner == id }
+    func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == engine.nodeId && queue.home?.owner == id }
 
-    /// Whether the client still takes frames of the channel.
+    /// Whether frames may still be sent on the channel.
     func has(_ channel: AmqpChannel) -> Bool {
-        channels[channel.number] === channel && (channel.isOpen || channel.isWaiting || isClosing)
+        channels[channel.number] === channel && (channel.isOpen || channel.isSuspended || isClosing)
     }
 
-    // MARK: Rights
+    // MARK: Permissions
 
     /// Throws unless the user has the permission, and writes the decision to the audit log.
-    func require(_ kind: Rights.Kind, _ subject: Destination, for method: AuditedMethod) throws(AmqpError) {
-        let rights = virtualHost.rights[terms.user]
-        let isAudited = terms.audit?.log.isConfigured ?? false
-        if rights == nil, terms.isTrusted, !isAudited { return }
-        if allowed.revision != virtualHost.rightsRevision || allowed.permissions.count > AmqpClient.allowedMax {
-            allowed = (virtualHost.rightsRevision, [])
+    func require(_ kind: Permissions.Kind, subject: Destination, for method: AuditedMethod) throws(AmqpError) {
+        let granted = virtualHost.permissions[parameters.user]
+        let isAudited = parameters.audit?.log.isConfigured ?? false
+        if granted == nil, parameters.isTrusted, !isAudited { return }
+        if allowed.revision != virtualHost.permissionsRevision
+            || allowed.permissions.count > AmqpConnectionState.maxCachedPermissions
+        {
+            allowed = (virtualHost.permissionsRevision, [])
         }
         let permission = Permission(kind: kind, subject: subject, method: method)
         guard !allowed.permissions.contains(permission) else { return }
-        let isAllowed = rights?.allows(kind, subject.nameForRights) ?? terms.isTrusted
-        audit(permission, isAllowed: isAllowed, rule: rights == nil && isAllowed ? "default or super user" : "vhost permissions")
+        let isAllowed = granted?.allows(kind, name: subject.permissionName) ?? parameters.isTrusted
+        audit(
+            permission, isAllowed: isAllowed,
+            rule: granted == nil && isAllowed ? "default or super user" : "vhost permissions")
         guard isAllowed else {
-            let title = if case .queue = subject { Title.queue } else { Title.exchange }
+            let title = if case .queue = subject { ResourceTitle.queue } else { ResourceTitle.exchange }
             throw AmqpError(
                 .accessRefused,
-                "\(kind) access to \(title(subject.nameForRights, virtualHost.name)) refused for user '\(terms.user)'")
+                explanation:
+                    "\(kind) access to \(title(subject.permissionName, virtualHost.name)) refused for user '\(parameters.user)'"
+            )
         }
         if method.isPerMessage || !isAudited { allowed.permissions.insert(permission) }
     }
 
     /// Throws unless the user may publish or bind with these keys.
-    func require(_ kind: Rights.Kind, keys: [Name], of name: Name, for method: AuditedMethod) throws(AmqpError) {
-        guard !virtualHost.topicRights.isEmpty, let rights = virtualHost.topicRights[[terms.user, name]],
+    func require(_ kind: Permissions.Kind, keys: [ShortString], of name: ShortString, for method: AuditedMethod)
+        throws(AmqpError)
+    {
+        guard !virtualHost.topicPermissions.isEmpty,
+            let granted = virtualHost.topicPermissions[[parameters.user, name]],
             let exchange = virtualHost.exchanges[name], exchange.kind == .topic,
-            let key = keys.first(where: { !rights.allows(kind, $0) })
+            let key = keys.first(where: { !granted.allows(kind, name: $0) })
         else { return }
-        audit(Permission(kind: kind, subject: .exchange(name), method: method), isAllowed: false, rule: "topic permissions")
-        throw AmqpError(.accessRefused, "\(kind) access to topic '\(key)' in \(exchange.title) refused for user '\(terms.user)'")
+        audit(
+            Permission(kind: kind, subject: .exchange(name), method: method), isAllowed: false,
+            rule: "topic permissions")
+        throw AmqpError(
+            .accessRefused,
+            explanation: "\(kind) access to topic '\(key)' in \(exchange.title) refused for user '\(parameters.user)'")
     }
 
     private func audit(_ permission: Permission, isAllowed: Bool, rule: String) {
-        let name = permission.subject.nameForRights
+        let name = permission.subject.permissionName
         let resource: AmqpAudit.Resource =
             if case .queue = permission.subject { .queue(name, in: virtualHost.name) } else {
                 .exchange(name, in: virtualHost.name)
             }
-        terms.audit?.record(
-            "\(permission.kind)".uppercased(), resource, request: permission.method.rawValue, isAllowed: isAllowed, rule: rule)
+        parameters.audit?.record(
+            "\(permission.kind)".uppercased(), resource: resource, request: permission.method.rawValue,
+            isAllowed: isAllowed, rule: rule)
     }
 
-    /// Ends the connection if its virtual host is gone, or all rights of its user there.
+    /// Closes the connection if its virtual host was deleted or its user has lost access to it.
     func checkAdmission() {
-        guard let error = Accounts(host.context.replicas).admissionError(terms) else { return }
+        guard let error = Accounts(engine.context.replicas).admissionError(parameters) else { return }
         forceClose(error.explanation)
     }
 
     // MARK: Fencing
 
     /// Closes the connection with 320, after which client libraries reconnect.
-    func forceClose(_ reason: String) { end(.failed(AmqpError(.connectionForced, reason))) }
+    func forceClose(_ reason: String) { end(.failed(AmqpError(.connectionForced, explanation: reason))) }
 
     private var consumers: [Consumer] { channels.values.flatMap(\.consumers.values) }
 
@@ -187,7 +207,7 @@ final class AmqpClient {
 
     func holdsMessage(of handle: QueueHandle, from offset: Int64) -> Bool {
         channels.values.contains { channel in
-            let deliveries = channel.held.values + channel.uncommittedAcknowledgements.flatMap(\.deliveries)
+            let deliveries = channel.unacked.values + channel.uncommittedAcknowledgements.flatMap(\.deliveries)
             return deliveries.contains { $0.handle === handle && $0.id >= offset }
                 || channel.parked.contains { entry, consumer in consumer.handle === handle && entry.id >= offset }
         }
@@ -195,10 +215,11 @@ final class AmqpClient {
 
     /// Whether the connection has a queue or a lock that ends when its broker is fenced.
     var hasExclusiveState: Bool {
-        exclusiveQueues.contains { host.table.queues[$0] != nil }
+        exclusiveQueues.contains { engine.table.queues[$0] != nil }
             || consumers.contains { consumer in
                 let queue = consumer.handle.queue
-                return consumer.terms.isExclusive || queue.declaration.isAutoDelete || queue.home?.node == host.nodeId
+                return consumer.options.isExclusive || queue.declaration.isAutoDelete
+                    || queue.home?.node == engine.nodeId
             }
     }
 
@@ -206,32 +227,34 @@ final class AmqpClient {
 
     func receive(_ commands: [Command]) {
         backlog += commands
-        work()
+        processCommands()
     }
 
     func countSent(_ count: Int) {
-        unsentCount -= count
-        work()
-        giveCredit(from: AmqpClient.creditStep)
+        unsentBytes -= count
+        processCommands()
+        giveCredit(from: AmqpConnectionState.creditStep)
     }
 
-    /// The connection ends: its channels give back what they hold, and its exclusive queues go.
+    /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
     func end(_ reason: ClientOutput.End? = nil) {
         guard !hasEnded else { return }
-        (hasEnded, backlog) = (true, [])
-        host.messageMemory.used += publishingCount
+        hasEnded = true
+        backlog = []
+        engine.messageMemory.used += publishingBytes
         for channel in sortedChannels { remove(channel) }
         discardQueues {}
         giveCredit(from: 1)
-        host.remove(self)
-        if let reason { change { $0.end = reason } }
+        engine.remove(self)
+        if let reason { updateOutput { $0.end = reason } }
     }
 
-    private func discardQueues(then: @escaping () -> Void) {
-        host.writer.discard(exchange(&exclusiveQueues, with: []).compactMap { host.table.queues[$0] }, then: then)
+    private func discardQueues(completion: @escaping () -> Void) {
+        engine.writer.discard(
+            exchange(&exclusiveQueues, with: []).compactMap { engine.table.queues[$0] }, completion: completion)
     }
 
-    /// Responds when others see all that the client has done.
+    /// Sends close-ok once the connection's effects are visible to other clients.
     private func close(_ method: ClientMethod) {
         isClosing = true
         var remaining = channels.count + 1
@@ -245,28 +268,30 @@ final class AmqpClient {
                 send(Frame.method(method.responseId, on: 0))
             }
         }
-        for channel in sortedChannels { channel.end(then: finish) }
+        for channel in sortedChannels { channel.end(completion: finish) }
         finish()
     }
 
     // MARK: Commands
 
-    private func work() {
-        let lastStep = host.routingSteps + AmqpHost.stepsPerTurn
-        while !isBlocked, !isPostponed, !isClosing, unsentCount < AmqpClient.unsentMax, let command = backlog.first {
-            guard host.routingSteps < lastStep else { return postpone() }
-            if case .close = command.method.kind, channels.values.contains(where: \.isWaiting) { return }
-            if let channel = channels[command.channel], channel.isWaiting {
+    private func processCommands() {
+        let lastStep = engine.routingSteps + AmqpEngine.routingStepsPerIteration
+        while !isBlocked, !isPostponed, !isClosing, unsentBytes < AmqpConnectionState.maxUnsentBytes,
+            let command = backlog.first
+        {
+            guard engine.routingSteps < lastStep else { return postpone() }
+            if case .close = command.method.kind, channels.values.contains(where: \.isSuspended) { return }
+            if let channel = channels[command.channel], channel.isSuspended {
                 channel.backlog.append(backlog.removeFirst())
                 continue
             }
-            if command.content != nil, let alarm = host.alarm { return block(alarm) }
+            if command.content != nil, let alarm = engine.alarm { return block(alarm) }
             backlog.removeFirst()
             do throws(AmqpError) {
                 if try handle(command) { countHandled(command.byteCount) }
             } catch {
                 countHandled(command.byteCount)
-                fail(channels[command.channel], error.at(command.method.id))
+                fail(channels[command.channel], error: error.at(command.method.id))
             }
         }
         if backlog.isEmpty { backlog = [] }
@@ -275,155 +300,167 @@ final class AmqpClient {
     private func postpone() {
         guard !isPostponed else { return }
         isPostponed = true
-        host.postpone(self)
+        engine.postpone(self)
     }
 
-    /// Others have had their turn.
+    /// Continues after yielding the event loop.
     func proceed() {
         isPostponed = false
-        work()
+        processCommands()
     }
 
-    /// A channel waits no more. `commands` have waited with it.
+    /// Resumes the commands that were queued behind a suspended method.
     func resume(_ commands: [Command]) {
         guard !hasEnded else { return }
         backlog.insert(contentsOf: commands, at: backlog.startIndex)
         if !backlog.isEmpty { postpone() }
     }
 
-    private func countHandled(_ byteCount: Int) { change { $0.handledCount += byteCount } }
+    private func countHandled(_ byteCount: Int) { updateOutput { $0.handledBytes += byteCount } }
 
     func beginPublish(_ byteCount: Int, to queue: Uuid?) {
-        publishingCount += byteCount
+        publishingBytes += byteCount
         targets = (queue, targets.last)
     }
 
     func finishPublish(_ byteCount: Int) {
-        publishingCount -= byteCount
-        if hasEnded { host.messageMemory.used -= byteCount } else { countHandled(byteCount) }
+        publishingBytes -= byteCount
+        if hasEnded { engine.messageMemory.used -= byteCount } else { countHandled(byteCount) }
     }
 
-    /// Returns whether the command is done with its memory.
+    /// Returns whether the command's memory can be released now.
     private func handle(_ command: Command) throws(AmqpError) -> Bool {
-        let (number, method) = (command.channel, command.method)
+        let number = command.channel
+        let method = command.method
         switch (method.kind, number) {
         case (.close, 0): close(method)
         case (.updateSecret, 0): send(Frame.method(method.responseId, on: 0))
-        case (_, 0): throw AmqpError(.channelError, "unexpected method in connection state running")
+        case (_, 0): throw AmqpError(.channelError, explanation: "unexpected method in connection state running")
         case (.openChannel, _): try open(number)
         default:
             if let channel = channels[number] { return try channel.handle(command) }
-            // Both sides may have closed the channel at one time.
-            guard case .closeChannelOk = method.kind else { throw AmqpError(.channelError, "expected 'channel.open'") }
+            // Both sides may have closed the channel simultaneously.
+            guard case .closeChannelOk = method.kind else {
+                throw AmqpError(.channelError, explanation: "expected 'channel.open'")
+            }
         }
         return true
     }
 
     private func open(_ number: UInt16) throws(AmqpError) {
-        guard channels[number] == nil else { throw AmqpError(.channelError, "second 'channel.open' seen") }
-        guard channels.count < terms.channelsMax else {
+        guard channels[number] == nil else { throw AmqpError(.channelError, explanation: "second 'channel.open' seen") }
+        guard channels.count < parameters.maxChannels else {
             throw AmqpError(
                 .notAllowed,
-                "number of channels opened (\(channels.count)) has reached the negotiated channel_max (\(terms.channelsMax))")
+                explanation:
+                    "number of channels opened (\(channels.count)) has reached the negotiated channel_max (\(parameters.maxChannels))"
+            )
         }
-        try host.requireRoom(AmqpChannel.weight)
-        host.definitionMemory.used += AmqpChannel.weight
-        channels[number] = AmqpChannel(number, self)
-        if terms.origin != nil { host.count(.channelOpened) }
-        send(Frame.method(MethodId(20, 11), on: number) { $0.write(long: []) })
+        try engine.requireMemory(AmqpChannel.memoryBytes)
+        engine.definitionMemory.used += AmqpChannel.memoryBytes
+        channels[number] = AmqpChannel(number, client: self)
+        if parameters.origin != nil { engine.count(.channelOpened) }
+        send(Frame.method(MethodId(20, methodId: 11), on: number) { $0.write(long: []) })
     }
 
     /// Closes the channel for a soft error, and the connection for any other.
-    func fail(_ channel: AmqpChannel?, _ error: AmqpError) {
+    func fail(_ channel: AmqpChannel?, error: AmqpError) {
         guard !error.isHard, let channel else { return end(.failed(error)) }
         channel.sendConfirms()
         channel.release()
         send(Frame.close(error, on: channel.number))
     }
 
-    /// The number of the channel is free again.
+    /// Releases the channel and frees its number.
     func remove(_ channel: AmqpChannel) {
         guard channels[channel.number] === channel else { return }
         channel.sendConfirms()
         channels[channel.number] = nil
-        host.definitionMemory.used -= AmqpChannel.weight
-        if terms.origin != nil { host.count(.channelClosed) }
+        engine.definitionMemory.used -= AmqpChannel.memoryBytes
+        if parameters.origin != nil { engine.count(.channelClosed) }
         channel.release()
     }
 
-    // MARK: Room
+    // MARK: Flow control
 
-    /// A leader has sent a delivery.
-    func owe(_ weight: Int, to leader: NodeId) {
-        owed[leader, default: 0] += weight
-        if owed[leader, default: 0] >= AmqpClient.creditStep { change { _ in } }
+    /// Records a delivery whose bytes must be credited back to the leader.
+    func addPendingCredit(_ memoryBytes: Int, to leader: NodeId) {
+        pendingCredit[leader, default: 0] += memoryBytes
+        if pendingCredit[leader, default: 0] >= AmqpConnectionState.creditStep { updateOutput { _ in } }
     }
 
-    func countParked(_ weight: Int) {
-        parkedWeight += weight
-        change { _ in }
+    func countParked(_ memoryBytes: Int) {
+        parkedBytes += memoryBytes
+        updateOutput { _ in }
     }
 
-    private func giveCredit(from least: Int) {
-        guard unsentCount < AmqpClient.deliveredMax && parkedWeight < CommandAssembler.bodyMax || hasEnded else { return }
-        for (leader, count) in owed.filter({ $0.value >= least }).sorted(by: { $0.key < $1.key }) {
-            owed[leader] = nil
-            host.mailroom.send(.credit(client: id, byteCount: count), to: leader)
+    private func giveCredit(from minimum: Int) {
+        guard
+            unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < CommandAssembler.maxBodyBytes
+                || hasEnded
+        else { return }
+        for (leader, count) in pendingCredit.filter({ $0.value >= minimum }).sorted(by: { $0.key < $1.key }) {
+            pendingCredit[leader] = nil
+            engine.peerTransport.send(.credit(client: id, byteCount: count), to: leader)
         }
     }
 
-    private func block(_ reason: Name) {
+    private func block(_ reason: ShortString) {
         isBlocked = true
-        change { _ in }
-        // Their commits would wait behind this publish, and that for the memory which they hold.
-        for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && host.messageMemory.isExceeded {
-            fail(channel, AmqpChannel.noRoomForTransaction.at(MethodId(60, 40)))
+        updateOutput { _ in }
+        // Avoid a deadlock: the commits would wait behind this publish, which waits for the memory that their
+        // transactions hold.
+        for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && engine.messageMemory.isExceeded {
+            fail(channel, error: AmqpChannel.transactionTooLarge.at(MethodId(60, methodId: 40)))
         }
-        if terms.takesBlocks { send(Frame.method(MethodId(10, 60), on: 0) { $0.write(name: reason) }) }
-        host.block(self)
+        if parameters.supportsBlockedNotify {
+            send(Frame.method(MethodId(10, methodId: 60), on: 0) { $0.write(name: reason) })
+        }
+        engine.block(self)
     }
 
     func unblock() {
         isBlocked = false
-        change { _ in }
-        if terms.takesBlocks { send(Frame.method(MethodId(10, 61), on: 0)) }
-        work()
+        updateOutput { _ in }
+        if parameters.supportsBlockedNotify { send(Frame.method(MethodId(10, methodId: 61), on: 0)) }
+        processCommands()
     }
 
     // MARK: To the session
 
     func send(_ frame: ByteSlice) { send([.bytes(frame)]) }
 
-    func send(_ pieces: [Outgoing]) {
-        for piece in pieces { unsentCount += piece.count }
-        change { $0.pieces += pieces }
+    func send(_ chunks: [Outgoing]) {
+        for chunk in chunks { unsentBytes += chunk.count }
+        updateOutput { $0.chunks += chunks }
     }
 
-    private func change(_ body: (inout ClientOutput) -> Void) {
-        if output == nil { host.markDirty(self) }
+    private func updateOutput(_ body: (inout ClientOutput) -> Void) {
+        if output == nil { engine.markDirty(self) }
         var changed = output.take() ?? ClientOutput()
         body(&changed)
         output = changed
     }
 
-    func confirmSoon(_ channel: AmqpChannel) {
+    func scheduleConfirms(_ channel: AmqpChannel) {
         confirming.append(channel)
-        change { _ in }
+        updateOutput { _ in }
     }
 
     func flush() {
         for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
-        giveCredit(from: AmqpClient.creditStep)
+        giveCredit(from: AmqpConnectionState.creditStep)
         guard var due = output.take() else { return }
-        (due.isBlocked, due.pieces) = (isBlocked, AmqpClient.joined(due.pieces))
-        due.isSpread = targets.last != targets.before
-        hand(due)
+        (due.isBlocked, due.chunks) = (isBlocked, AmqpConnectionState.joined(due.chunks))
+        due.targetsMultipleQueues = targets.last != targets.before
+        onOutput(due)
     }
 
-    private static func joined(_ pieces: [Outgoing]) -> [Outgoing] {
-        var (joined, rest) = ([Outgoing](), pieces[...])
+    private static func joined(_ chunks: [Outgoing]) -> [Outgoing] {
+        var joined: [Outgoing] = []
+        var rest = chunks[...]
         while let first = rest.first {
-            let short = rest.prefix { $0.count < pieceMin }
+            let short = rest.prefix { $0.count < minChunkBytes }
             rest = rest.dropFirst(max(short.count, 1))
             guard short.count > 1 else {
                 joined.append(first)
@@ -438,7 +475,7 @@ final class AmqpClient {
 }
 
 extension Destination {
-    fileprivate var nameForRights: Name {
+    fileprivate var permissionName: ShortString {
         switch self {
         case .exchange(""): "amq.default"
         case .exchange(let name), .queue(let name): name
@@ -447,7 +484,7 @@ extension Destination {
 }
 
 extension Array {
-    /// All elements, from the one at `count`, around the end, on.
+    /// The elements starting at index `count` and wrapping around.
     func rotated(by count: Int) -> ArraySlice<Element> {
         isEmpty ? [] : self[(count % self.count)...] + self[..<(count % self.count)]
     }

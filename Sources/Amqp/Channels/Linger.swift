@@ -1,9 +1,10 @@
-// Lets a fast stream of publishes share batches. A batch costs its write, its sync and the turns of the loop, several times what a message
-// costs; and a stream that goes to many queues would have one for each message. So its messages wait for each other, in rounds.
+// Briefly delays fast publishers' messages so that they share batches, like Kafka's `linger.ms`. A batch costs a write,
+// a sync and event-loop iterations, several times the cost of a message, and a publisher that alternates between many
+// queues would otherwise need one per message. Lingering messages are flushed together, in rounds.
 //
-// Rule: only the messages of a channel wait that keeps nine tenths of its rate meanwhile (`Pace`).
+// Rule: a channel lingers only while it keeps 90% of its publish rate (see `Pace`).
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Configuration
@@ -11,46 +12,49 @@ import Environment
 import Metadata
 
 final class Linger {
-    private unowned let host: AmqpHost
-    private let timeMax: Duration
+    private unowned let engine: AmqpEngine
+    private let maxTime: Duration
     /// The queues with messages in this round.
     private var handles: [QueueHandle] = []
     private var count = 0
-    private var weight = 0
+    private var memoryBytes = 0
     private var start = Instant.distantFuture
     private var timer: TimerToken?
-    /// When a message last began to wait.
+    /// When a message last started lingering.
     private(set) var lastWait = Instant(nanoseconds: 0)
 
-    init(_ host: AmqpHost) {
-        (self.host, timeMax) = (host, .milliseconds(host.node.configuration.int("martlet.amqp.linger.ms")))
+    init(_ engine: AmqpEngine) {
+        self.engine = engine
+        maxTime = .milliseconds(engine.node.configuration.int("martlet.amqp.linger.ms"))
     }
 
     /// A round is longer for each of its queues, since each needs a batch of its own.
-    private var end: Instant { start + min(timeMax, .microseconds(2750 + 250 * handles.count)) }
-    private var isFull: Bool { count >= 16 + 4 * handles.count || weight >= QueueAppender.batchWeight }
+    private var deadline: Instant { start + min(maxTime, .microseconds(2750 + 250 * handles.count)) }
+    private var isFull: Bool { count >= 16 + 4 * handles.count || memoryBytes >= QueueAppender.maxBatchBytes }
 
-    /// `handle` has got a message that may wait.
+    /// Adds a message to the current round.
     func add(_ message: Message, of handle: QueueHandle) {
-        lastWait = host.loop.now
+        lastWait = engine.loop.now
         if handles.isEmpty { start = lastWait }
         if !exchange(&handle.isLingering, with: true) { handles.append(handle) }
-        (count, weight) = (count + 1, weight + message.weight)
-        if isFull { finish() } else if timer == nil { watch() }
+        count += 1
+        memoryBytes += message.memoryBytes
+        if isFull { finish() } else if timer == nil { scheduleFlush() }
     }
 
-    private func watch() {
-        guard host.loop.now < end else { return finish() }
-        timer = host.after(end - host.loop.now) { [self] in watch() }
+    private func scheduleFlush() {
+        guard engine.loop.now < deadline else { return finish() }
+        timer = engine.after(deadline - engine.loop.now) { [self] in scheduleFlush() }
     }
 
-    /// Ends the round: its messages leave.
+    /// Ends the round and flushes its queues.
     func finish() {
-        if let timer = timer.take() { host.loop.cancel(timer) }
-        (count, weight) = (0, 0)
+        if let timer = timer.take() { engine.loop.cancel(timer) }
+        count = 0
+        memoryBytes = 0
         for handle in exchange(&handles, with: []) {
             handle.isLingering = false
-            handle.hurry()
+            handle.flushWithoutLinger()
         }
     }
 }

@@ -1,9 +1,10 @@
-// Brings the messages of one broker into one queue: in their order, each once. One batch is in flight at a time, and what comes meanwhile
-// shares the next one. A batch goes again, with the same producer id and sequence, until a leader says what has become of it.
+// An idempotent producer from one broker to one queue. One batch is in flight at a time, and later messages accumulate
+// in the next. A batch is retried with the same producer ID and sequence until a leader reports its outcome.
 //
-// Rule: after a batch that may be stored and is given up, the next one has a new producer id. The log would take it for that one.
+// Rule: after abandoning a batch that may have been stored, get a new producer ID. Reusing it would make the log
+// discard the next batch as a duplicate.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Bytes
@@ -11,118 +12,125 @@ import Environment
 import Metadata
 import Records
 
-/// What has become of a message, the best first.
-enum Fate: Comparable {
+/// The outcome of a publish, ordered from best to worst.
+enum PublishOutcome: Comparable {
     case stored
     /// The queue is full.
     case rejected
-    /// It is not known.
+    /// The message may or may not be stored.
     case failed
 }
 
-/// Bounds the batches that are on their way to each broker. Each is a copy, and one message may go to thousands of queues.
-final class BatchRoom {
-    private static let weightMax = 32 << 20
+/// Limits the bytes in flight to each broker. Each batch is a copy, and one message may go to thousands of queues.
+final class InFlightByteLimiter {
+    private static let maxBytes = 32 << 20
 
-    private var weights: [NodeId: Int] = [:]
+    private var bytesInFlight: [NodeId: Int] = [:]
     private var waiting: [NodeId: [QueueHandle]] = [:]
 
-    /// If there is no room, `handle` is flushed when there is.
-    func hasRoom(for node: NodeId, else handle: QueueHandle) -> Bool {
-        guard weights[node, default: 0] >= BatchRoom.weightMax else { return true }
-        if !exchange(&handle.waitsForRoom, with: true) { waiting[node, default: []].append(handle) }
+    /// If this returns false, `handle` is flushed once capacity is available.
+    func hasCapacity(for node: NodeId, else handle: QueueHandle) -> Bool {
+        guard bytesInFlight[node, default: 0] >= InFlightByteLimiter.maxBytes else { return true }
+        if !exchange(&handle.isAwaitingCapacity, with: true) { waiting[node, default: []].append(handle) }
         return false
     }
 
-    func take(_ weight: Int, for node: NodeId) { weights[node, default: 0] += weight }
+    func acquire(_ memoryBytes: Int, for node: NodeId) { bytesInFlight[node, default: 0] += memoryBytes }
 
-    func release(_ weight: Int, for node: NodeId) {
-        weights[node, default: 0] -= weight
-        guard weights[node, default: 0] < BatchRoom.weightMax / 2 else { return }
+    func release(_ memoryBytes: Int, for node: NodeId) {
+        bytesInFlight[node, default: 0] -= memoryBytes
+        guard bytesInFlight[node, default: 0] < InFlightByteLimiter.maxBytes / 2 else { return }
         for handle in waiting.removeValue(forKey: node) ?? [] {
-            handle.waitsForRoom = false
+            handle.isAwaitingCapacity = false
             handle.markDue()
         }
     }
 }
 
 final class QueueAppender {
-    /// A batch takes further messages while they weigh less.
-    static let batchWeight = 256 << 10
+    /// The size limit for a batch of more than one message.
+    static let maxBatchBytes = 256 << 10
 
-    private typealias Item = (message: Message, then: (Fate) -> Void)
+    private typealias Item = (message: Message, then: (PublishOutcome) -> Void)
 
-    private struct Flight {
+    private struct InFlightBatch {
         let number: Int64
         let items: [Item]
-        /// The leader that has it, and has not answered.
+        /// The leader whose response is pending.
         var receiver: NodeId?
         var mayBeStored = false
 
-        var weight: Int { items.reduce(0) { $0 + $1.message.weight } }
+        var memoryBytes: Int { items.reduce(0) { $0 + $1.message.memoryBytes } }
     }
 
     private unowned let handle: QueueHandle
     private var waiting: ArraySlice<Item> = []
-    private var flight: Flight?
+    private var inFlight: InFlightBatch?
     /// Whether an attempt before the last one may have stored the batch in flight.
-    private var wasInDoubt = false
+    private var earlierAttemptMayBeStored = false
     private var producerId: Int64?
     private var sequence: Int32 = 0
-    /// It waits for a producer id, or before another attempt.
+    /// Waiting for a producer ID or a retry backoff.
     private var isPausing = false
     private(set) var lastProgress = Instant.distantFuture
     private(set) var addedCount = 0
     private(set) var finishedCount = 0
-    /// So many of the added messages may not wait for further ones (`Linger`).
+    /// The first this many added messages must not linger.
     private var urgentCount = 0
     /// The leader cannot store the batch now.
     private(set) var isStalled = false
 
     init(_ handle: QueueHandle) { self.handle = handle }
 
-    private var host: AmqpHost { handle.host }
+    private var engine: AmqpEngine { handle.engine }
     var hasMessages: Bool { finishedCount < addedCount }
 
-    func add(_ message: Message, then: @escaping (Fate) -> Void) {
-        if !hasMessages { lastProgress = host.loop.now }
-        waiting.append((message, then))
+    func add(_ message: Message, completion: @escaping (PublishOutcome) -> Void) {
+        if !hasMessages { lastProgress = engine.loop.now }
+        waiting.append((message, completion))
         addedCount += 1
     }
 
-    /// The messages so far leave as soon as they can.
-    func hurry() { urgentCount = addedCount }
+    /// Marks all messages added so far for immediate sending.
+    func flushWithoutLinger() { urgentCount = addedCount }
 
-    /// No answer will come for the batch in flight.
-    func recall() {
-        guard let sent = flight, let receiver = sent.receiver else { return }
-        flight?.receiver = nil
-        host.batches.release(sent.weight, for: receiver)
+    /// Stops waiting for a response to the in-flight batch, so that it can be resent.
+    func cancelAttempt() {
+        guard let sent = inFlight, let receiver = sent.receiver else { return }
+        inFlight?.receiver = nil
+        engine.inFlightLimiter.release(sent.memoryBytes, for: receiver)
     }
 
     func flush() {
-        guard flight != nil || finishedCount < urgentCount else { return }
-        guard let leader = handle.leader, !isPausing, flight?.receiver == nil else { return }
+        guard inFlight != nil || finishedCount < urgentCount else { return }
+        guard let leader = handle.leader, !isPausing, inFlight?.receiver == nil else { return }
         guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
-        guard host.batches.hasRoom(for: leader, else: handle) else { return }
-        var next = flight ?? Flight(number: host.nextSerial(), items: takeBatch())
-        let weight = next.weight
-        host.batches.take(weight, for: leader)
-        var builder = RecordBatchBuilder(capacity: weight)
-        if let producerId { (builder.producerId, builder.producerEpoch, builder.baseSequence) = (producerId, 0, sequence) }
-        let (time, headers) = (host.node.wallClock, Message.headers(for: handle.queue))
+        guard engine.inFlightLimiter.hasCapacity(for: leader, else: handle) else { return }
+        var next = inFlight ?? InFlightBatch(number: engine.nextSerial(), items: takeBatch())
+        let memoryBytes = next.memoryBytes
+        engine.inFlightLimiter.acquire(memoryBytes, for: leader)
+        var builder = RecordBatchBuilder(capacity: memoryBytes)
+        if let producerId {
+            builder.producerId = producerId
+            builder.producerEpoch = 0
+            builder.baseSequence = sequence
+        }
+        let time = engine.node.wallClock
+        let headers = Message.headers(for: handle.queue)
         for item in next.items { item.message.append(to: &builder, at: time, adding: headers) }
         guard let batch = try? builder.finish() else { preconditionFailure("a batch of messages is never too large") }
         handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
-        (wasInDoubt, next.receiver, next.mayBeStored) = (next.mayBeStored, leader, true)
-        flight = next
+        earlierAttemptMayBeStored = next.mayBeStored
+        next.receiver = leader
+        next.mayBeStored = true
+        inFlight = next
     }
 
     private func takeBatch() -> [Item] {
-        var weight = 0
+        var memoryBytes = 0
         let count = waiting.prefix { item in
-            weight += item.message.weight
-            return weight <= QueueAppender.batchWeight
+            memoryBytes += item.message.memoryBytes
+            return memoryBytes <= QueueAppender.maxBatchBytes
         }.count
         let items = Array(waiting.prefix(max(1, count)))
         waiting = waiting.dropFirst(items.count)
@@ -132,8 +140,9 @@ final class QueueAppender {
 
     private func fetchProducerId() {
         isPausing = true
-        host.producerIds.next { [self, handle] id in
-            (producerId, sequence) = (id, 0)
+        engine.producerIds.next { [self, handle] id in
+            producerId = id
+            sequence = 0
             guard id != nil else { return pause(.milliseconds(100)) }
             isPausing = false
             handle.markDue()
@@ -141,61 +150,70 @@ final class QueueAppender {
     }
 
     private func pause(_ time: Duration) {
-        (isPausing, isStalled) = (true, true)
-        host.after(time) { [self, handle] in
+        isPausing = true
+        isStalled = true
+        engine.after(time) { [self, handle] in
             isPausing = false
             handle.markDue()
         }
     }
 
-    func receive(_ verdict: AppendVerdict, for number: Int64) {
-        guard let items = flight?.items, flight?.number == number else { return }
-        recall()
-        if case .noDisk = verdict { host.diskAlarms.insert(handle.queue.id) } else { host.diskAlarms.remove(handle.queue.id) }
-        switch verdict {
-        case .again: return pause(.milliseconds(50))
-        case .noDisk:
-            // Publishers are blocked, for as long as it takes.
-            lastProgress = host.loop.now
-            flight?.mayBeStored = wasInDoubt
+    func receive(_ result: QueueAppendResult, for number: Int64) {
+        guard let items = inFlight?.items, inFlight?.number == number else { return }
+        cancelAttempt()
+        if case .diskFull = result {
+            engine.diskAlarms.insert(handle.queue.id)
+        } else {
+            engine.diskAlarms.remove(handle.queue.id)
+        }
+        switch result {
+        case .retry: return pause(.milliseconds(50))
+        case .diskFull:
+            // The disk alarm blocks publishers indefinitely, so do not time out.
+            lastProgress = engine.loop.now
+            inFlight?.mayBeStored = earlierAttemptMayBeStored
             return pause(.milliseconds(500))
         case .stored:
             sequence = BatchHeader.sequence(sequence, advancedBy: Int32(clamping: items.count))
-            land(items, .stored)
-        case .full(let fitting) where !wasInDoubt:
+            completeBatch(items, outcome: .stored)
+        case .full(let fitting) where !earlierAttemptMayBeStored:
             let fits = Set(fitting)
             waiting.insert(contentsOf: items.indices.filter(fits.contains).map { items[$0] }, at: waiting.startIndex)
-            land(items.indices.filter { !fits.contains($0) }.map { items[$0] }, .rejected)
-        case .full, .failed: giveUp(items, "its leader refuses them; see the limits of its topic")
+            completeBatch(items.indices.filter { !fits.contains($0) }.map { items[$0] }, outcome: .rejected)
+        case .full, .failed: failBatch(items, reason: "its leader refuses them; see the limits of its topic")
         }
     }
 
-    private func land(_ items: [Item], _ fate: Fate) {
-        recall()
-        (flight, isStalled, lastProgress, finishedCount) = (nil, false, host.loop.now, finishedCount + items.count)
-        for item in items { item.then(fate) }
+    private func completeBatch(_ items: [Item], outcome: PublishOutcome) {
+        cancelAttempt()
+        inFlight = nil
+        isStalled = false
+        lastProgress = engine.loop.now
+        finishedCount += items.count
+        for item in items { item.then(outcome) }
     }
 
-    private func giveUp(_ items: [Item], _ reason: String) {
+    private func failBatch(_ items: [Item], reason: String) {
         producerId = nil
-        host.diskAlarms.remove(handle.queue.id)
-        host.logger.warning(
-            "connection", "gave up AMQP messages for a queue; publishers that ask for confirms get basic.nack",
-            [("queue", "\(handle.queue.name)"), ("count", "\(items.count)"), ("reason", reason)], atMostEvery: .seconds(10))
-        land(items, .failed)
+        engine.diskAlarms.remove(handle.queue.id)
+        engine.logger.warning(
+            "connection", message: "gave up AMQP messages for a queue; publishers that ask for confirms get basic.nack",
+            fields: [("queue", "\(handle.queue.name)"), ("count", "\(items.count)"), ("reason", reason)],
+            atMostEvery: .seconds(10))
+        completeBatch(items, outcome: .failed)
     }
 
-    private func takeAll() -> [Item] { (flight?.items ?? []) + exchange(&waiting, with: []) }
+    private func takeAll() -> [Item] { (inFlight?.items ?? []) + exchange(&waiting, with: []) }
 
-    /// Gives all messages up if none has had its fate for too long.
+    /// Fails all messages if none has completed within the timeout.
     func expire() {
-        guard hasMessages, host.loop.now - lastProgress >= QueueHandle.timeout else { return }
-        giveUp(takeAll(), "it has no leader, or fewer replicas in sync than min.insync.replicas")
+        guard hasMessages, engine.loop.now - lastProgress >= QueueHandle.timeout else { return }
+        failBatch(takeAll(), reason: "it has no leader, or fewer replicas in sync than min.insync.replicas")
     }
 
     /// The queue was deleted.
     func end() {
-        host.diskAlarms.remove(handle.queue.id)
-        land(takeAll(), .stored)
+        engine.diskAlarms.remove(handle.queue.id)
+        completeBatch(takeAll(), outcome: .stored)
     }
 }

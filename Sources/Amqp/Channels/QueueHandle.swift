@@ -1,133 +1,149 @@
-// A queue as the channels of one broker use it, wherever its leader is. The handle knows all that the leader knows of this broker, and says it
-// again to each new leader: so consumers go on, held messages stay held, and acknowledgements count.
+// A broker's proxy for one queue, wherever its leader is. The handle tracks this broker's consumers, unacked messages
+// and unstored acknowledgements, and replays them to each new leader, so that all three survive a failover. Each such
+// attachment is identified by a term.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Environment
 import Monitoring
 
 final class QueueHandle {
-    /// What a channel gets for a question.
+    /// The result of a request to the leader.
     enum Reply {
-        case answered(Answer)
+        case responded(QueueResponse)
         /// The queue was deleted.
-        case gone
+        case queueDeleted
         case timedOut
     }
 
-    /// For how long a queue may be without a leader that answers.
+    /// How long to wait for a responsive leader.
     static let timeout = Duration.seconds(30)
 
-    private struct Ask {
+    private struct PendingRequest {
         let number: Int64
-        let question: Question
-        /// It is sent when so many publishes have their fates: a client sees what it has published.
+        let request: QueueRequest
+        /// Number of publishes that must complete first, so clients read their own writes.
         let position: Int
         let deadline: Instant
-        let then: (Reply) -> Void
+        let completion: (Reply) -> Void
         var isSent = false
     }
 
     let queue: QueueDefinition
-    let host: AmqpHost
+    let engine: AmqpEngine
     private lazy var appender = QueueAppender(self)
     /// The latest leader that is known.
-    private var place: QueuePlace?
+    private var location: QueueLocation?
     /// Nil while the handle is not attached.
     private var term: Int64?
-    /// Those that the leader has accepted.
+    /// The consumers that the leader has accepted.
     private var consumers: [Int64: Consumer] = [:]
-    private var holds: [HoldKey: MessageMark] = [:]
-    /// The leader epoch of the last delivery. That leader has accepted all earlier `holds`.
+    private var unacked: [UnackedKey: MessageRef] = [:]
+    /// The leader epoch of the last delivery. That leader has accepted all earlier `unacked`.
     private var deliveryEpoch: LeaderEpoch?
-    /// Dispositions that must be stored and are not known to be. `storedCount` of this term lie before them.
+    /// Dispositions not yet confirmed as stored. `storedCount` earlier ones were confirmed in this term.
     private var unstored: ArraySlice<(id: Int64, Disposition)> = []
     private var storedCount = 0
-    /// Dispositions that are alike, and leave in one letter.
-    private var disposing: (ids: [Int64], consumer: Int64, disposition: Disposition)?
-    private var asks: [Ask] = []
+    /// Consecutive identical dispositions, batched into one peer message.
+    private var dispositionBatch: (ids: [Int64], consumer: Int64, disposition: Disposition)?
+    private var pendingRequests: [PendingRequest] = []
     private var isDue = false
     private var isWatching = false
-    private var isPausing = false
-    private var pause = Duration.zero
-    private(set) var isGone = false
-    /// `BatchRoom` has it in its list.
-    var waitsForRoom = false
-    /// `Linger` has it in its round.
+    private var isBackingOff = false
+    private var backoff = Duration.zero
+    private(set) var isDeleted = false
+    /// Whether the handle is on the wait list of `InFlightByteLimiter`.
+    var isAwaitingCapacity = false
+    /// Whether the handle is in the current `Linger` round.
     var isLingering = false
 
-    /// The consumers of a stream hold the same offsets.
-    private struct HoldKey: Hashable {
+    /// Includes the consumer, because several stream consumers can hold the same offset.
+    private struct UnackedKey: Hashable {
         let id: Int64
         let consumer: Int64
     }
 
-    init(_ queue: QueueDefinition, _ host: AmqpHost) { (self.queue, self.host, place) = (queue, host, host.place(of: queue)) }
+    init(_ queue: QueueDefinition, engine: AmqpEngine) {
+        self.queue = queue
+        self.engine = engine
+        location = engine.location(of: queue)
+    }
 
     /// Nil while the handle is not attached.
-    var leader: NodeId? { term == nil ? nil : place?.node }
+    var leader: NodeId? { term == nil ? nil : location?.node }
 
     /// Nil unless publishes wait for the leader.
     var stall: QueueStall? {
-        appender.hasMessages ? QueueStall(queue.declaration.topic, .publish, for: host.loop.now - appender.lastProgress) : nil
+        appender.hasMessages
+            ? QueueStall(queue.declaration.topic, operation: .publish, for: engine.loop.now - appender.lastProgress)
+            : nil
     }
 
     // MARK: For channels
 
-    func publish(_ message: Message, mayWait: Bool, then: @escaping (Fate) -> Void) {
-        // A queue that is deleted meanwhile counts as done.
-        guard !isGone else { return then(.stored) }
-        appender.add(message, then: then)
-        // A temporary queue has neither a write nor a sync to share, and one with a limit may have no room for a whole round.
-        if mayWait, queue.home == nil, queue.settings.countMax == .max, queue.settings.bytesMax == .max {
-            host.linger.add(message, of: self)
+    func publish(_ message: Message, mayLinger: Bool, completion: @escaping (PublishOutcome) -> Void) {
+        // Publishing to a queue that was just deleted succeeds.
+        guard !isDeleted else { return completion(.stored) }
+        appender.add(message, completion: completion)
+        // A temporary queue has no write or sync to amortize, and a length-limited queue may not fit a whole round.
+        if mayLinger, queue.home == nil, queue.settings.maxLength == .max, queue.settings.maxBytes == .max {
+            engine.linger.add(message, of: self)
         } else {
-            hurry()
+            flushWithoutLinger()
         }
     }
 
-    func hurry() {
-        appender.hurry()
+    func flushWithoutLinger() {
+        appender.flushWithoutLinger()
         markDue()
     }
 
-    /// `then` runs later.
-    func ask(_ question: Question, within time: Duration = QueueHandle.timeout, then: @escaping (Reply) -> Void) {
-        guard !isGone else { return _ = host.after(.zero) { then(.gone) } }
+    /// Sends a request to the leader. Never calls back synchronously.
+    func sendRequest(
+        _ request: QueueRequest, within time: Duration = QueueHandle.timeout, completion: @escaping (Reply) -> Void
+    ) {
+        guard !isDeleted else {
+            _ = engine.after(.zero) { completion(.queueDeleted) }
+            return
+        }
         let position: Int =
-            switch question {
+            switch request {
             case .sync, .flush: 0
             default: appender.addedCount
             }
-        asks.append(
-            Ask(number: host.nextSerial(), question: question, position: position, deadline: host.loop.now + time, then: then))
-        hurry()
+        pendingRequests.append(
+            PendingRequest(
+                number: engine.nextSerial(), request: request, position: position, deadline: engine.loop.now + time,
+                completion: completion))
+        flushWithoutLinger()
     }
 
     /// The leader has accepted the consumer.
-    func add(_ consumer: Consumer) { consumers[consumer.terms.id] = consumer }
+    func add(_ consumer: Consumer) { consumers[consumer.options.id] = consumer }
 
-    /// Deliveries that are under way go back.
+    /// Cancels a consumer. Deliveries still in transit are returned when they arrive.
     func remove(consumer id: Int64) {
         consumers[id] = nil
         send(.cancel(consumer: id))
     }
 
-    func hold(_ mark: MessageMark, consumer: Int64) {
-        holds[HoldKey(id: mark.id, consumer: consumer)] = mark
-        deliveryEpoch = place?.epoch
+    func trackUnacked(_ ref: MessageRef, consumer: Int64) {
+        unacked[UnackedKey(id: ref.id, consumer: consumer)] = ref
+        deliveryEpoch = location?.epoch
     }
 
-    func dispose(_ id: Int64, consumer: Int64, _ disposition: Disposition) {
-        guard !isGone else { return }
-        holds[HoldKey(id: id, consumer: consumer)] = nil
-        if disposition.mustBeStored, queue.home == nil, queue.declared.kind != .stream { unstored.append((id, disposition)) }
-        if disposing?.consumer != consumer || disposing?.disposition != disposition {
-            sendDisposed()
-            disposing = ([], consumer, disposition)
+    func dispose(_ id: Int64, consumer: Int64, disposition: Disposition) {
+        guard !isDeleted else { return }
+        unacked[UnackedKey(id: id, consumer: consumer)] = nil
+        if disposition.mustBeStored, queue.home == nil, queue.declared.kind != .stream {
+            unstored.append((id, disposition))
         }
-        disposing?.ids.append(id)
+        if dispositionBatch?.consumer != consumer || dispositionBatch?.disposition != disposition {
+            sendDispositions()
+            dispositionBatch = ([], consumer, disposition)
+        }
+        dispositionBatch?.ids.append(id)
         markDue()
     }
 
@@ -136,86 +152,95 @@ final class QueueHandle {
     func markDue() {
         guard !isDue else { return }
         isDue = true
-        host.markDue(self)
+        engine.markDue(self)
     }
 
-    /// A call of a handle that is not attached is dropped: the attachment has what follows from it.
+    /// Drops the call if the handle is detached, because the next attachment carries its effect.
     func send(_ call: QueueCall) {
-        sendDisposed()
-        if let term, let place { host.mailroom.send(.call(queue: queue.id, term: term, call), to: place.node) }
+        sendDispositions()
+        if let term, let location {
+            engine.peerTransport.send(.call(queue: queue.id, term: term, call), to: location.node)
+        }
     }
 
-    private func sendDisposed() {
-        if let (ids, consumer, disposition) = disposing.take() { send(.dispose(ids, consumer: consumer, disposition)) }
+    private func sendDispositions() {
+        if let (ids, consumer, disposition) = dispositionBatch.take() {
+            send(.dispose(ids, consumer: consumer, disposition))
+        }
     }
 
-    private var hasBusiness: Bool {
-        !consumers.isEmpty || !holds.isEmpty || !unstored.isEmpty || !asks.isEmpty || appender.hasMessages
+    private var needsAttachment: Bool {
+        !consumers.isEmpty || !unacked.isEmpty || !unstored.isEmpty || !pendingRequests.isEmpty || appender.hasMessages
     }
 
     func flush() {
         isDue = false
-        guard !isGone else { return }
-        if term == nil, !isPausing, hasBusiness, let place { attach(to: place) }
-        sendDisposed()
+        guard !isDeleted else { return }
+        if term == nil, !isBackingOff, needsAttachment, let location { attach(to: location) }
+        sendDispositions()
         appender.flush()
-        for index in asks.indices where term != nil && !asks[index].isSent {
-            guard asks[index].position <= appender.finishedCount || appender.isStalled else { continue }
-            asks[index].isSent = true
-            send(.ask(number: asks[index].number, asks[index].question))
+        for index in pendingRequests.indices where term != nil && !pendingRequests[index].isSent {
+            guard pendingRequests[index].position <= appender.finishedCount || appender.isStalled else { continue }
+            pendingRequests[index].isSent = true
+            send(.request(number: pendingRequests[index].number, pendingRequests[index].request))
         }
         watchDeadlines()
     }
 
     /// Begins a new term, unless a later leader is known.
-    func attach(to new: QueuePlace, isNeeded: Bool = false) {
-        guard new.epoch >= place?.epoch ?? .none else { return }
-        waitsForRoom = false
-        (place, term, disposing) = (new, nil, nil)
-        appender.recall()
-        guard hasBusiness || isNeeded else { return }
-        guard host.mailroom.reaches(new.node) else { return detach() }
-        (term, storedCount) = (host.nextSerial(), 0)
+    func attach(to new: QueueLocation, isNeeded: Bool = false) {
+        guard new.epoch >= location?.epoch ?? .none else { return }
+        isAwaitingCapacity = false
+        location = new
+        term = nil
+        dispositionBatch = nil
+        appender.cancelAttempt()
+        guard needsAttachment || isNeeded else { return }
+        guard engine.peerTransport.canSend(new.node) else { return detach() }
+        term = engine.nextSerial()
+        storedCount = 0
         send(
             .attach(
                 Attachment(
-                    consumers: consumers.values.map(\.terms).sorted { $0.id < $1.id },
-                    claims: holds.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
-                    unstored: Array(unstored), deliveryEpoch: host.mailroom.supportsQueueRecovery(new.node) ? deliveryEpoch : nil)))
-        for index in asks.indices { asks[index].isSent = false }
+                    consumers: consumers.values.map(\.options).sorted { $0.id < $1.id },
+                    claims: unacked.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
+                    unstored: Array(unstored),
+                    deliveryEpoch: engine.peerTransport.supportsQueueRecovery(new.node) ? deliveryEpoch : nil)))
+        for index in pendingRequests.indices { pendingRequests[index].isSent = false }
         markDue()
     }
 
-    /// Applies the view of the loop.
-    func follow() {
-        guard let new = host.place(of: queue), new.epoch > place?.epoch ?? .none else { return }
+    /// Reattaches if the metadata names a newer leader.
+    func updateLeader() {
+        guard let new = engine.location(of: queue), new.epoch > location?.epoch ?? .none else { return }
         attach(to: new)
     }
 
-    /// `node` has forgotten this broker.
-    func lose(_ node: NodeId) { if place?.node == node, term != nil { detach() } }
+    /// Detaches if the leader is on `node`, which has dropped its state for this broker.
+    func handlePeerReset(_ node: NodeId) { if location?.node == node, term != nil { detach() } }
 
     private func detach() {
         term = nil
-        appender.recall()
-        guard !isPausing else { return }
-        (isPausing, pause) = (true, min(max(pause * 2, .milliseconds(2)), .milliseconds(200)))
-        host.after(pause) { [self] in
-            isPausing = false
+        appender.cancelAttempt()
+        guard !isBackingOff else { return }
+        isBackingOff = true
+        backoff = min(max(backoff * 2, .milliseconds(2)), .milliseconds(200))
+        engine.after(backoff) { [self] in
+            isBackingOff = false
             markDue()
         }
     }
 
     private func watchDeadlines() {
-        guard !isWatching, !asks.isEmpty || appender.hasMessages else { return }
+        guard !isWatching, !pendingRequests.isEmpty || appender.hasMessages else { return }
         isWatching = true
-        host.after(.seconds(1)) { [self] in
-            let now = host.loop.now
-            let late = asks.filter { $0.deadline <= now }
-            asks.removeAll { $0.deadline <= now }
-            // The leader shall forget what it may have done for them.
-            if late.contains(where: \.isSent), let place { attach(to: place, isNeeded: true) }
-            for ask in late { ask.then(.timedOut) }
+        engine.after(.seconds(1)) { [self] in
+            let now = engine.loop.now
+            let expired = pendingRequests.filter { $0.deadline <= now }
+            pendingRequests.removeAll { $0.deadline <= now }
+            // Reattach, so that the leader drops any consumers or deliveries created by the expired requests.
+            if expired.contains(where: \.isSent), let location { attach(to: location, isNeeded: true) }
+            for request in expired { request.completion(.timedOut) }
             appender.expire()
             isWatching = false
             markDue()
@@ -227,20 +252,23 @@ final class QueueHandle {
     func receive(_ event: QueueEvent, term: Int64) {
         guard term == self.term else { return }
         if case .detached = event { return detach() }
-        pause = .zero
+        backoff = .zero
         switch event {
         case .detached: break
-        case .appended(let number, let verdict):
-            appender.receive(verdict, for: number)
+        case .appended(let number, let result):
+            appender.receive(result, for: number)
             markDue()
         case .deliver(let id, _, let entry):
-            guard let consumer = consumers[id] else { return dispose(entry.id, consumer: id, .unsent) }
-            hold(entry.mark, consumer: id)
+            guard let consumer = consumers[id] else { return dispose(entry.id, consumer: id, disposition: .unsent) }
+            trackUnacked(entry.ref, consumer: id)
             consumer.channel.receive(entry, for: consumer)
-        case .answer(let number, let answer):
-            if let index = asks.firstIndex(where: { $0.number == number }) { asks.remove(at: index).then(.answered(answer)) }
+        case .response(let number, let response):
+            if let index = pendingRequests.firstIndex(where: { $0.number == number }) {
+                pendingRequests.remove(at: index).completion(.responded(response))
+            }
         case .truncated(let end): forgetMessages(from: end)
-        case .displaced(let id): consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
+        case .displaced(let id):
+            consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
         case .stored(let count):
             unstored = unstored.dropFirst(max(0, count - storedCount))
             unstored.forgetRemoved()
@@ -251,20 +279,23 @@ final class QueueHandle {
     /// The log has lost these messages. AMQP cannot revoke a delivery tag, so the connections that have one are closed.
     private func forgetMessages(from end: Int64) {
         detach()
-        for client in host.allClients where client.holdsMessage(of: self, from: end) {
+        for client in engine.allClients where client.holdsMessage(of: self, from: end) {
             client.forceClose("\(queue.title) has lost messages that this connection has not acknowledged")
         }
-        holds = holds.filter { $0.key.id < end }
+        unacked = unacked.filter { $0.key.id < end }
         unstored.removeAll { $0.id >= end }
     }
 
     /// The queue was deleted. Channels may still hold its messages.
     func end() {
-        (isGone, term, holds, unstored) = (true, nil, [:], [])
+        isDeleted = true
+        term = nil
+        unacked = [:]
+        unstored = []
         appender.end()
         for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) {
-            consumer.channel.handleEndOfQueue(consumer)
+            consumer.channel.handleQueueDeleted(consumer)
         }
-        for ask in exchange(&asks, with: []) { ask.then(.gone) }
+        for request in exchange(&pendingRequests, with: []) { request.completion(.queueDeleted) }
     }
 }

@@ -1,5 +1,5 @@
-// Definitions as the metadata log has them: a key and a value, both texts. The parts of a key have slashes between them, and %XX for each byte
-// that is no plain letter. A table is in Base64.
+// The encoding of AMQP definitions in the metadata log, as string keys and values. Key components are percent-encoded
+// and separated by slashes. Field tables are Base64-encoded.
 //
 //     host/HOST                                      a table: description, tags, default_queue_type
 //     user//NAME                                     a table: tags, password_hash, hashing_algorithm
@@ -12,8 +12,8 @@
 //     topic-rights/HOST/USER/EXCHANGE                a table: write, read
 //     guest-policy                                   written by the controller, see `GuestPolicy`
 //
-// Any other queue is a topic, whose key `martlet.amqp.declaration` has its table. A binding counts only while both ids are those of its ends,
-// so that it never outlives one of them.
+// Every other queue is a topic whose `martlet.amqp.declaration` setting holds its table. A binding is valid only while
+// its IDs match the current source and destination, so it never outlives either.
 
 import Basics
 import Bytes
@@ -30,38 +30,47 @@ struct DefinitionKey {
     }
 
     let kind: Kind
-    let host: Name
-    /// What follows the virtual host.
+    let host: ShortString
+    /// The components after the virtual host.
     private let parts: [[UInt8]]
 
-    init(_ kind: Kind, _ host: Name, _ name: Name? = nil, _ exchange: Name? = nil) {
-        (self.kind, self.host, parts) = (kind, host, [name, exchange].compactMap { $0?.bytes })
+    init(_ kind: Kind, host: ShortString, name: ShortString? = nil, exchange: ShortString? = nil) {
+        self.kind = kind
+        self.host = host
+        parts = [name, exchange].compactMap { $0?.bytes }
     }
 
-    init(_ binding: Binding, in host: Name) {
-        let (letter, name): (String, Name) =
+    init(_ binding: Binding, in host: ShortString) {
+        let (destinationType, name): (String, ShortString) =
             switch binding.destination {
             case .queue(let name): ("q", name)
             case .exchange(let name): ("e", name)
             }
-        (kind, self.host) = (.binding, host)
-        parts = [binding.source.bytes, Array(letter.utf8), name.bytes, binding.key.bytes, Array(binding.arguments.text.utf8)]
+        kind = .binding
+        self.host = host
+        parts = [
+            binding.source.bytes, Array(destinationType.utf8), name.bytes, binding.key.bytes,
+            Array(binding.arguments.text.utf8),
+        ]
     }
 
     /// Nil for a key of a later release.
     init?(_ text: String) {
-        let all = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(DefinitionKey.unescaped)
+        let all = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(
+            DefinitionKey.unescaped)
         guard all.count >= 2, let kind = Kind(rawValue: String(decoding: all[0], as: UTF8.self)),
             all.count == (kind == .host ? 2 : kind == .binding ? 7 : kind == .topicRights ? 4 : 3)
         else { return nil }
-        (self.kind, host, parts) = (kind, Name(all[1]), Array(all[2...]))
+        self.kind = kind
+        host = ShortString(all[1])
+        parts = Array(all[2...])
     }
 
     var text: String { ([kind.rawValue] + ([host.bytes] + parts).map(DefinitionKey.escaped)).joined(separator: "/") }
-    var name: Name { Name(parts.first ?? []) }
-    var names: [Name] { parts.map { Name($0) } }
+    var name: ShortString { ShortString(parts.first ?? []) }
+    var names: [ShortString] { parts.map { ShortString($0) } }
 
-    /// Its parts as RabbitMQ's JSON names them; nil for what channels make.
+    /// The components under RabbitMQ's JSON field names. Nil for exchanges, queues and bindings.
     var fields: FieldTable? {
         switch kind {
         case .host: ["name": .text(host)]
@@ -74,9 +83,14 @@ struct DefinitionKey {
     }
 
     var binding: Binding? {
-        guard kind == .binding, let arguments = FieldTable(text: String(decoding: parts[4], as: UTF8.self)) else { return nil }
-        let destination: Destination = parts[1] == [UInt8(ascii: "q")] ? .queue(Name(parts[2])) : .exchange(Name(parts[2]))
-        return Binding(BindingDeclaration(destination: destination, source: name, key: Name(parts[3]), arguments: arguments))
+        guard kind == .binding, let arguments = FieldTable(text: String(decoding: parts[4], as: UTF8.self)) else {
+            return nil
+        }
+        let destination: Destination =
+            parts[1] == [UInt8(ascii: "q")] ? .queue(ShortString(parts[2])) : .exchange(ShortString(parts[2]))
+        return Binding(
+            BindingDeclaration(destination: destination, source: name, key: ShortString(parts[3]), arguments: arguments)
+        )
     }
 
     static func escaped(_ bytes: [UInt8]) -> String {
@@ -89,7 +103,8 @@ struct DefinitionKey {
     }
 
     static func unescaped(_ text: Substring.UTF8View) -> [UInt8] {
-        var (bytes, rest) = ([UInt8](), text)
+        var bytes: [UInt8] = []
+        var rest = text
         while let byte = rest.popFirst() {
             let escaped = byte == 0x25 ? UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16) : nil
             bytes.append(escaped ?? byte)
@@ -113,14 +128,15 @@ extension FieldTable {
     }
 
     var id: Uuid? { self["id"]?.string.flatMap { Uuid($0) } }
-    fileprivate func has(_ name: Name) -> Bool { self[name]?.isTrue ?? false }
+    fileprivate func has(_ name: ShortString) -> Bool { self[name]?.isTrue ?? false }
 }
 
 extension ExchangeDeclaration {
-    init(_ key: DefinitionKey, _ table: FieldTable) {
+    init(_ key: DefinitionKey, table: FieldTable) {
         self.init(
             host: key.host, name: key.name, type: table["type"]?.name ?? "", isDurable: table.has("durable"),
-            isAutoDelete: table.has("auto_delete"), isInternal: table.has("internal"), arguments: table["arguments"]?.table ?? [:])
+            isAutoDelete: table.has("auto_delete"), isInternal: table.has("internal"),
+            arguments: table["arguments"]?.table ?? [:])
     }
 
     var table: FieldTable {
@@ -135,13 +151,16 @@ extension ExchangeDeclaration {
 extension QueueDeclaration {
     init(_ table: FieldTable) {
         self.init(
-            host: table["vhost"]?.name ?? "/", name: table["name"]?.name ?? "", isPassive: false, isDurable: table.has("durable"),
-            isExclusive: table["owner"] != nil, isAutoDelete: table.has("auto_delete"), arguments: table["arguments"]?.table ?? [:])
+            host: table["vhost"]?.name ?? "/", name: table["name"]?.name ?? "", isPassive: false,
+            isDurable: table.has("durable"),
+            isExclusive: table["owner"] != nil, isAutoDelete: table.has("auto_delete"),
+            arguments: table["arguments"]?.table ?? [:])
     }
 
     var table: FieldTable {
         [
-            "name": .text(name.bytes), "vhost": .text(host.bytes), "durable": .bool(isDurable), "auto_delete": .bool(isAutoDelete),
+            "name": .text(name.bytes), "vhost": .text(host.bytes), "durable": .bool(isDurable),
+            "auto_delete": .bool(isAutoDelete),
             "arguments": .table(arguments),
         ]
     }
@@ -149,23 +168,25 @@ extension QueueDeclaration {
     /// Whether the queue lives in the memory of the broker where it is declared.
     var isTemporary: Bool { isExclusive || isAutoDelete && !isDurable }
 
-    /// The topic of the queue: `queue.NAME`, in other virtual hosts than `/` with a digest of the host. A name that no topic can have
-    /// is replaced by a digest.
+    /// The queue's topic: `queue.NAME`, with a hash of the virtual host unless that is `/`. A name that is invalid for
+    /// a topic is replaced by a hash.
     var topic: String {
         func digest(_ bytes: [UInt8], _ seed: UInt64) -> String {
-            let digits = String(lastingDigest(bytes, seed: seed), radix: 16)
+            let digits = String(stableHash(bytes, seed: seed), radix: 16)
             return String(repeating: "0", count: 16 - digits.count) + digits
         }
-        let plain = (host == "/" ? QueueDeclaration.topicPrefix : "queue-\(digest(host.bytes, 0).prefix(8)).") + name.description
+        let plain =
+            (host == "/" ? QueueDeclaration.topicPrefix : "queue-\(digest(host.bytes, 0).prefix(8)).")
+            + name.description
         guard TopicName.validationError(for: plain) != nil else { return plain }
-        let key = Array(DefinitionKey(.queue, host, name).text.utf8)
+        let key = Array(DefinitionKey(.queue, host: host, name: name).text.utf8)
         return "queue-name." + digest(key, 1) + digest(key.reversed(), 2)
     }
 
     static let topicPrefix = "queue."
 }
 
-/// What a broker asks of the controller (`Controller+Amqp`).
+/// A set of definition changes to send to the controller.
 struct DefinitionChange {
     /// The topic to create, if the entries are its settings.
     private var topic = ""
@@ -174,41 +195,54 @@ struct DefinitionChange {
     init() {}
 
     var isRemoval: Bool {
-        entries.allSatisfy { [.delete, .subtract].contains(ConfigurationChange.Operation(rawValue: $0.configOperation)) }
+        entries.allSatisfy {
+            [.delete, .subtract].contains(ConfigurationChange.Operation(rawValue: $0.configOperation))
+        }
     }
 
     /// Creates the topic of a queue.
-    init(creating declaration: QueueDeclaration, _ settings: QueueSettings) {
+    init(creating declaration: QueueDeclaration, settings: QueueSettings) {
         topic = declaration.topic
-        set(QueueConfiguration.declarationKey, declaration.table.text)
+        set(QueueConfiguration.declarationKey, value: declaration.table.text)
         set(
             "martlet.amqp.name",
-            [declaration.host, declaration.name].map { DefinitionKey.escaped($0.bytes) }.joined(separator: " "))
+            value: [declaration.host, declaration.name].map { DefinitionKey.escaped($0.bytes) }.joined(separator: " "))
         guard settings.kind == .stream else {
-            set(QueueConfiguration.queueKey, "true")
+            set(QueueConfiguration.queueKey, value: "true")
             return
         }
-        if let age = settings.ageMax { set("retention.ms", "\(age)") }
-        if settings.bytesMax < .max { set("retention.bytes", "\(settings.bytesMax)") }
+        if let age = settings.maxAge { set("retention.ms", value: "\(age)") }
+        if settings.maxBytes < .max { set("retention.bytes", value: "\(settings.maxBytes)") }
     }
 
-    mutating func set(_ key: String, _ value: String) { add(.set, key, value) }
-    mutating func setIfMissing(_ key: String, _ value: String) { add(.append, key, value) }
-    /// With a value, only if the key still has it.
-    mutating func remove(_ key: String, _ value: String? = nil) { add(value == nil ? .delete : .subtract, key, value) }
-    /// With an epoch, only if the topic has had no other leader since.
+    mutating func set(_ key: String, value: String) { add(.set, key: key, value: value) }
+    mutating func setIfMissing(_ key: String, value: String) { add(.append, key: key, value: value) }
+    /// Removes the key. If `value` is given, the stored value must match.
+    mutating func remove(_ key: String, value: String? = nil) {
+        add(value == nil ? .delete : .subtract, key: key, value: value)
+    }
+    /// Deletes the topic. If `epoch` is given, the leader must not have changed since.
     mutating func removeTopic(_ id: Uuid, in epoch: LeaderEpoch? = nil) {
-        remove(DefinitionShard.topicKey, "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
+        remove(DefinitionShard.topicKey, value: "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
     }
 
-    private mutating func add(_ operation: ConfigurationChange.Operation, _ key: String, _ value: String?) {
-        entries.append(.init { ($0.name, $0.configOperation, $0.value) = (key, operation.rawValue, value) })
+    private mutating func add(_ operation: ConfigurationChange.Operation, key: String, value: String?) {
+        entries.append(
+            .init {
+                $0.name = key
+                $0.configOperation = operation.rawValue
+                $0.value = value
+            })
     }
 
     var request: IncrementalAlterConfigsRequest {
         IncrementalAlterConfigsRequest {
             $0.resources = [
-                .init { ($0.resourceType, $0.resourceName, $0.configs) = (DescribeConfigsRequest.amqpType, topic, entries) }
+                .init {
+                    $0.resourceType = DescribeConfigsRequest.amqpType
+                    $0.resourceName = topic
+                    $0.configs = entries
+                }
             ]
         }
     }

@@ -1,58 +1,69 @@
-// Policies and rights: what holds for the queues and exchanges whose names match an expression, anywhere in the name.
+// RabbitMQ policies and user permissions. Both select queues and exchanges by an unanchored regular expression.
 
 import Patterns
 
 struct Policy {
     private static let targets = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"]
 
-    private static let keys: [Name] = [
+    private static let keys: [ShortString] = [
         "message-ttl", "expires", "max-length", "max-length-bytes", "max-age", "overflow", "dead-letter-exchange",
         "dead-letter-routing-key", "dead-letter-strategy", "delivery-limit", "consumer-timeout", "alternate-exchange",
     ]
-    /// These ask for what every queue has.
-    private static let needlessKeys: [Name] = [
+    /// Keys that are accepted but have no effect in Martlet.
+    private static let ignoredKeys: [ShortString] = [
         "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version", "target-group-size",
         "max-in-memory-length", "max-in-memory-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
     ]
-    /// A policy with one of these passes over the queues of that kind, as does one with a key `ha-…` over all but classic ones.
-    private static let foreignKeys: [QueueSettings.Kind: Set<Name>] = [
+    /// A policy with one of these keys does not apply to that queue type. One with an `ha-` key skips all but classic
+    /// queues.
+    private static let unsupportedKeys: [QueueSettings.Kind: Set<ShortString>] = [
         .classic: [
-            "max-age", "stream-max-segment-size-bytes", "delivery-limit", "dead-letter-strategy", "max-in-memory-length",
+            "max-age", "stream-max-segment-size-bytes", "delivery-limit", "dead-letter-strategy",
+            "max-in-memory-length",
             "max-in-memory-bytes", "target-group-size",
         ],
         .quorum: ["max-age", "stream-max-segment-size-bytes", "queue-mode", "queue-master-locator"],
         .stream: [
-            "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy", "max-length",
-            "max-in-memory-length", "max-in-memory-bytes", "overflow", "queue-mode", "delivery-limit", "queue-master-locator",
+            "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy",
+            "max-length",
+            "max-in-memory-length", "max-in-memory-bytes", "overflow", "queue-mode", "delivery-limit",
+            "queue-master-locator",
             "target-group-size",
         ],
     ]
 
     private let pattern: JavaPattern
     private let target: String
-    /// Of several that match, only that with the highest one counts.
+    /// Only the matching policy with the highest priority applies.
     let priority: Int
     /// Arguments without their `x-`.
     let definition: FieldTable
 
     init(_ table: FieldTable) throws(NamePatternProblem) {
-        pattern = try JavaPattern(table["pattern"]?.string ?? "", refusesSets: false)
-        (target, priority) = (table["apply-to"]?.string ?? "all", table["priority"]?.number ?? 0)
+        pattern = try JavaPattern(table["pattern"]?.string ?? "", rejectsSetOperations: false)
+        target = table["apply-to"]?.string ?? "all"
+        priority = table["priority"]?.number ?? 0
         definition = table["definition"]?.table ?? [:]
     }
 
-    static func knows(_ key: Name) -> Bool { keys.contains(key) || needlessKeys.contains(key) || key.hasPrefix("ha-") }
+    static func isKnownKey(_ key: ShortString) -> Bool {
+        keys.contains(key) || ignoredKeys.contains(key) || key.hasPrefix("ha-")
+    }
 
-    /// A definition under that of an operator's policy: of two numbers the lower one counts, and else the operator's value.
-    static func joined(_ definition: FieldTable, _ limits: FieldTable) -> FieldTable {
-        limits.fields.reduce(into: definition) { joined, limit in
-            if let own = joined[limit.name]?.number, let most = limit.value.number, (0..<max(0, most)).contains(own) { return }
-            joined[limit.name] = limit.value
+    /// Merges an operator policy into a definition. For numbers the lower value wins; otherwise the operator's does.
+    static func merged(_ definition: FieldTable, limits: FieldTable) -> FieldTable {
+        limits.fields.reduce(into: definition) { merged, limit in
+            if let own = merged[limit.name]?.number, let maximum = limit.value.number,
+                (0..<max(0, maximum)).contains(own)
+            {
+                return
+            }
+            merged[limit.name] = limit.value
         }
     }
 
-    /// Why a policy would not do what it says; nil if it would.
-    static func problem(with table: FieldTable) -> String? {
+    /// Returns why the policy is invalid, or nil if it is valid.
+    static func validationError(with table: FieldTable) -> String? {
         guard targets.contains(table["apply-to"]?.string ?? "all") else {
             return "apply-to must be one of \(targets.joined(separator: ", "))"
         }
@@ -60,11 +71,12 @@ struct Policy {
             return "the definition must be an object with keys, such as {\"max-length\": 1000}"
         }
         for field in fields {
-            let (name, value) = (field.name, field.value)
+            let name = field.name
+            let value = field.value
             switch name {
             case "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "expires", "consumer-timeout":
-                let least = name == "delivery-limit" ? -1 : name == "expires" || name == "consumer-timeout" ? 1 : 0
-                if value.number ?? -2 < least { return "\(name) must be a whole number of at least \(least)" }
+                let minimum = name == "delivery-limit" ? -1 : name == "expires" || name == "consumer-timeout" ? 1 : 0
+                if value.number ?? -2 < minimum { return "\(name) must be a whole number of at least \(minimum)" }
             case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange":
                 if value.name == nil { return "\(name) must be a text of at most 255 bytes" }
             case "overflow":
@@ -75,10 +87,12 @@ struct Policy {
                 if value != .text("at-most-once"), value != .text("at-least-once") {
                     return "\(name) must be at-most-once or at-least-once"
                 }
-            case "max-age": if value.name.flatMap(QueueSettings.age) == nil { return "max-age must be a time such as 7D or 12h" }
+            case "max-age":
+                if value.name.flatMap(QueueSettings.age) == nil { return "max-age must be a time such as 7D or 12h" }
             default:
-                if !knows(name) {
-                    return "Martlet has no '\(name)' in policies; expected \(keys.map(\.description).joined(separator: ", "))"
+                if !isKnownKey(name) {
+                    return
+                        "Martlet has no '\(name)' in policies; expected \(keys.map(\.description).joined(separator: ", "))"
                 }
             }
         }
@@ -86,20 +100,20 @@ struct Policy {
     }
 
     /// `kind` is nil for an exchange.
-    func applies(to name: Name, _ kind: QueueSettings.Kind?) -> Bool {
+    func applies(to name: ShortString, kind: QueueSettings.Kind?) -> Bool {
         let own = kind.map { ["queues", $0 == .stream ? "streams" : "\($0)_queues"] } ?? ["exchanges"]
-        return (target == "all" || own.contains(target)) && kind.map(fits) ?? true && pattern.matches(name)
+        return (target == "all" || own.contains(target)) && kind.map(supports) ?? true && pattern.matches(name)
     }
 
-    private func fits(_ kind: QueueSettings.Kind) -> Bool {
+    private func supports(_ kind: QueueSettings.Kind) -> Bool {
         !definition.fields.contains {
-            Policy.foreignKeys[kind]?.contains($0.name) ?? false || kind != .classic && $0.name.hasPrefix("ha-")
+            Policy.unsupportedKeys[kind]?.contains($0.name) ?? false || kind != .classic && $0.name.hasPrefix("ha-")
         }
     }
 }
 
-/// What a user may do in a virtual host.
-struct Rights {
+/// A user's permissions in a virtual host.
+struct Permissions {
     enum Kind: String, CaseIterable {
         case configure, write, read
     }
@@ -109,25 +123,25 @@ struct Rights {
 
     init(_ table: FieldTable) throws(NamePatternProblem) {
         for kind in Kind.allCases {
-            guard let text = table[Name(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
-            patterns[kind] = try JavaPattern(text, refusesSets: false)
+            guard let text = table[ShortString(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
+            patterns[kind] = try JavaPattern(text, rejectsSetOperations: false)
         }
     }
 
     /// For the routing keys of one topic exchange. `{username}` and `{vhost}` in an expression stand for those names.
-    init(topics table: FieldTable, of user: Name, in host: Name) {
+    init(topics table: FieldTable, of user: ShortString, in host: ShortString) {
         for kind in [Kind.write, .read] {
-            guard var text = table[Name(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
+            guard var text = table[ShortString(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
             for (variable, name) in [("{username}", user), ("{vhost}", host)] {
                 text = text.replacing(variable, with: "\\Q\(name.description.replacing("\\E", with: "\\E\\\\E\\Q"))\\E")
             }
-            patterns[kind] = try? JavaPattern(text, refusesSets: false)
+            patterns[kind] = try? JavaPattern(text, rejectsSetOperations: false)
         }
     }
 
-    func allows(_ kind: Kind, _ name: Name) -> Bool { patterns[kind]?.matches(name) ?? false }
+    func allows(_ kind: Kind, name: ShortString) -> Bool { patterns[kind]?.matches(name) ?? false }
 }
 
 extension JavaPattern {
-    fileprivate func matches(_ name: Name) -> Bool { (try? match(Array(name.description.utf8))) != nil }
+    fileprivate func matches(_ name: ShortString) -> Bool { (try? match(Array(name.description.utf8))) != nil }
 }

@@ -1,66 +1,74 @@
-// Reads the arguments of a queue, or of one of its consumers. An error has RabbitMQ's term for the fault, and then what is expected.
+// Validates queue and consumer arguments. Errors start with RabbitMQ's wording, followed by the expected value.
 
 struct QueueArguments {
     private let values: FieldTable
     private let declaration: QueueDeclaration
 
-    init(_ values: FieldTable, of declaration: QueueDeclaration) { (self.values, self.declaration) = (values, declaration) }
-
-    private var title: String { Title.queue(declaration.name, in: declaration.host) }
-
-    func invalid(_ name: Name, _ reason: String) -> AmqpError {
-        AmqpError(.preconditionFailed, "invalid arg '\(name)' for \(title): \(reason)")
+    init(_ values: FieldTable, of declaration: QueueDeclaration) {
+        self.values = values
+        self.declaration = declaration
     }
 
-    /// Throws for one of `names`, which only other kinds of queues have.
-    func refuse(_ names: [Name], for kind: QueueSettings.Kind) throws(AmqpError) {
+    private var title: String { ResourceTitle.queue(declaration.name, in: declaration.host) }
+
+    func invalid(_ name: ShortString, reason: String) -> AmqpError {
+        AmqpError(.preconditionFailed, explanation: "invalid arg '\(name)' for \(title): \(reason)")
+    }
+
+    /// Throws if any of `names`, which this queue type does not support, is present.
+    func refuse(_ names: [ShortString], for kind: QueueSettings.Kind) throws(AmqpError) {
         guard let name = names.first(where: { values[$0] != nil }) else { return }
-        throw AmqpError(.preconditionFailed, "invalid arg '\(name)' for \(title) of queue type rabbit_\(kind)_queue")
+        throw AmqpError(
+            .preconditionFailed, explanation: "invalid arg '\(name)' for \(title) of queue type rabbit_\(kind)_queue")
     }
 
-    func number(_ name: Name, in range: ClosedRange<Int>) throws(AmqpError) -> Int? {
+    func number(_ name: ShortString, in range: ClosedRange<Int>) throws(AmqpError) -> Int? {
         guard let value = values[name] else { return nil }
-        guard let number = value.number else { throw invalid(name, "\"expected integer, got \(value.typeName)\"") }
+        guard let number = value.number else {
+            throw invalid(name, reason: "\"expected integer, got \(value.typeName)\"")
+        }
         guard !range.contains(number) else { return number }
         let tooLarge = range.upperBound == 255 ? "max_value_exceeded" : "value_too_large"
         let term = number < 0 ? "value_negative" : number == 0 ? "value_zero" : tooLarge
-        let expected = range.upperBound == .max ? "at least \(range.lowerBound)" : "\(range.lowerBound) to \(range.upperBound)"
-        throw invalid(name, "{\(term),\(number)}; expected \(expected)")
+        let expected =
+            range.upperBound == .max ? "at least \(range.lowerBound)" : "\(range.lowerBound) to \(range.upperBound)"
+        throw invalid(name, reason: "{\(term),\(number)}; expected \(expected)")
     }
 
-    func name(_ name: Name) throws(AmqpError) -> Name? {
+    func name(_ name: ShortString) throws(AmqpError) -> ShortString? {
         guard let value = values[name] else { return nil }
         guard let text = value.name else {
-            throw invalid(name, "{unacceptable_type,\(value.typeName)}; expected a text of at most 255 bytes")
+            throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected a text of at most 255 bytes")
         }
         return text
     }
 
-    func require(_ key: Name, in known: [String], else term: String) throws(AmqpError) {
+    func require(_ key: ShortString, in known: [String], else term: String) throws(AmqpError) {
         guard let text = try name(key), !known.contains(text.description) else { return }
-        throw invalid(key, "\(term); expected \(known.joined(separator: " or "))")
+        throw invalid(key, reason: "\(term); expected \(known.joined(separator: " or "))")
     }
 
-    func requireTruth(_ name: Name) throws(AmqpError) {
+    func requireBool(_ name: ShortString) throws(AmqpError) {
         guard let value = values[name], value != .bool(true), value != .bool(false) else { return }
-        throw invalid(name, "{unacceptable_type,\(value.typeName)}; expected true or false")
+        throw invalid(name, reason: "{unacceptable_type,\(value.typeName)}; expected true or false")
     }
 
     func kind(isNamed: Bool) throws(AmqpError) -> QueueSettings.Kind {
         let type = try name("x-queue-type") ?? "classic"
         guard let kind = QueueSettings.Kind(rawValue: type.description) else {
-            throw invalid("x-queue-type", "\"unsupported queue type '\(type)'\"")
+            throw invalid("x-queue-type", reason: "\"unsupported queue type '\(type)'\"")
         }
         guard kind != .classic else { return kind }
         guard isNamed else {
-            throw AmqpError(.preconditionFailed, "Cannot declare a server-named queue for type rabbit_\(kind)_queue")
+            throw AmqpError(
+                .preconditionFailed, explanation: "Cannot declare a server-named queue for type rabbit_\(kind)_queue")
         }
         let wrong = [
             (declaration.isAutoDelete, "auto-delete"), (declaration.isExclusive, "exclusive-owner"),
             (!declaration.isDurable, "non-durable"),
         ]
         if let property = wrong.first(where: \.0)?.1 {
-            throw AmqpError(.preconditionFailed, "invalid property '\(property)' for \(title)")
+            throw AmqpError(.preconditionFailed, explanation: "invalid property '\(property)' for \(title)")
         }
         return kind
     }

@@ -1,4 +1,4 @@
-// What the arguments of a queue say, and its policy. Unknown ones have no effect.
+// A queue's settings, resolved from its arguments and policy. Unknown arguments are ignored.
 
 import Basics
 import Configuration
@@ -7,32 +7,39 @@ struct QueueSettings {
     enum Kind: String, CaseIterable {
         case classic, quorum, stream
 
-        /// The arguments that count for queues of this kind.
-        var arguments: [Name] {
-            guard self != .stream else { return ["x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes"] }
+        /// The arguments that this queue type supports.
+        var arguments: [ShortString] {
+            guard self != .stream else {
+                return ["x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes"]
+            }
             return [
                 "x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length",
                 "x-max-length-bytes", "x-overflow", "x-single-active-consumer",
             ] + (self == .classic ? ["x-max-priority"] : ["x-delivery-limit", "x-dead-letter-strategy"])
         }
 
-        /// Those that say where and how RabbitMQ stores a queue. They have no effect.
-        var idleArguments: [Name] {
+        /// RabbitMQ's placement and storage arguments, which have no effect.
+        var ignoredArguments: [ShortString] {
             switch self {
             case .classic: ["x-queue-leader-locator", "x-queue-master-locator", "x-queue-mode", "x-queue-version"]
             case .quorum:
-                ["x-queue-leader-locator", "x-quorum-initial-group-size", "x-max-in-memory-length", "x-max-in-memory-bytes"]
+                [
+                    "x-queue-leader-locator", "x-quorum-initial-group-size", "x-max-in-memory-length",
+                    "x-max-in-memory-bytes",
+                ]
             case .stream: ["x-queue-leader-locator", "x-initial-cluster-size"]
             }
         }
 
-        /// For each kind those that only others have.
-        fileprivate static let foreignArguments = foreign(\.arguments)
-        fileprivate static let foreignIdleArguments = foreign(\.idleArguments)
+        /// For each queue type, the arguments that only other types support.
+        fileprivate static let unsupportedArguments = foreign(\.arguments)
+        fileprivate static let unsupportedIgnoredArguments = foreign(\.ignoredArguments)
 
-        private static func foreign(_ own: (Kind) -> [Name]) -> [Kind: [Name]] {
+        private static func foreign(_ own: (Kind) -> [ShortString]) -> [Kind: [ShortString]] {
             Dictionary(
-                uniqueKeysWithValues: allCases.map { kind in (kind, allCases.flatMap(own).filter { !own(kind).contains($0) }) })
+                uniqueKeysWithValues: allCases.map { kind in
+                    (kind, allCases.flatMap(own).filter { !own(kind).contains($0) })
+                })
         }
     }
 
@@ -40,139 +47,155 @@ struct QueueSettings {
     enum Overflow: String {
         case dropHead = "drop-head"
         case reject = "reject-publish"
-        case rejectAndBury = "reject-publish-dlx"
+        case rejectPublishDLX = "reject-publish-dlx"
     }
 
     private(set) var kind = Kind.classic
-    /// In milliseconds, as `ageMax`.
+    /// The message TTL in milliseconds.
     private(set) var timeToLive: Int?
-    /// That of its policy. It counts for the messages that come while the policy holds.
+    /// The policy's TTL. It applies to messages that arrive while the policy is in effect.
     private(set) var policyTimeToLive: Int?
     /// Milliseconds for which a channel may hold a message; nil for `martlet.amqp.consumer.timeout.ms`.
-    private(set) var holdTimeMax: Int?
-    /// A stream loses segments of this age.
-    private(set) var ageMax: Int?
-    /// The queue is deleted when nobody has used it for so long.
-    private(set) var unusedMax: Duration?
-    private(set) var countMax = Int.max
-    private(set) var bytesMax = Int.max
+    private(set) var consumerTimeout: Int?
+    /// A stream's retention time in milliseconds.
+    private(set) var maxAge: Int?
+    /// The queue is deleted after being unused for this long (`x-expires`).
+    private(set) var idleExpiry: Duration?
+    private(set) var maxLength = Int.max
+    private(set) var maxBytes = Int.max
     private(set) var overflow = Overflow.dropHead
-    private(set) var deadLetterExchange: Name?
-    private(set) var deadLetterKey: Name?
-    private(set) var priorityMax = 0
-    private(set) var hasOneActiveConsumer = false
-    /// How often a message may come back.
-    private(set) var returnsMax = Int.max
-    private var hasUsualReturns = false
-    private var wantsEachDeadLetter = false
+    private(set) var deadLetterExchange: ShortString?
+    private(set) var deadLetterKey: ShortString?
+    private(set) var maxPriority = 0
+    private(set) var hasSingleActiveConsumer = false
+    /// How many times a message may be requeued.
+    private(set) var deliveryLimit = Int.max
+    private var hasDefaultDeliveryLimit = false
+    private var requestsAtLeastOnce = false
 
     /// `isNamed`: the client has chosen the name.
     init(_ declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
         let given = QueueArguments(declaration.arguments, of: declaration)
         kind = try given.kind(isNamed: isNamed)
-        try given.refuse(Kind.foreignArguments[kind] ?? [], for: kind)
+        try given.refuse(Kind.unsupportedArguments[kind] ?? [], for: kind)
         if let text = try given.name("x-max-age") {
-            ageMax = QueueSettings.age(text)
-            guard ageMax != nil else { throw given.invalid("x-max-age", "invalid_max_age") }
+            maxAge = QueueSettings.age(text)
+            guard maxAge != nil else { throw given.invalid("x-max-age", reason: "invalid_max_age") }
         }
-        timeToLive = try given.number("x-message-ttl", in: 0...Message.millisecondsMax)
-        unusedMax = try given.number("x-expires", in: 1...Message.millisecondsMax).map { .milliseconds($0) }
-        countMax = try given.number("x-max-length", in: 0...Int.max) ?? .max
-        bytesMax = try given.number("x-max-length-bytes", in: 0...Int.max) ?? .max
+        timeToLive = try given.number("x-message-ttl", in: 0...Message.maxTtlMilliseconds)
+        idleExpiry = try given.number("x-expires", in: 1...Message.maxTtlMilliseconds).map { .milliseconds($0) }
+        maxLength = try given.number("x-max-length", in: 0...Int.max) ?? .max
+        maxBytes = try given.number("x-max-length-bytes", in: 0...Int.max) ?? .max
         if let name = try given.name("x-overflow") {
-            guard let known = Overflow(rawValue: name.description) else { throw given.invalid("x-overflow", "invalid_overflow") }
+            guard let known = Overflow(rawValue: name.description) else {
+                throw given.invalid("x-overflow", reason: "invalid_overflow")
+            }
             set(known)
         }
         (deadLetterExchange, deadLetterKey) = (
             try given.name("x-dead-letter-exchange"), try given.name("x-dead-letter-routing-key")
         )
         if deadLetterKey != nil, deadLetterExchange == nil {
-            throw given.invalid("x-dead-letter-routing-key", "routing_key_but_no_dlx_defined")
+            throw given.invalid("x-dead-letter-routing-key", reason: "routing_key_but_no_dlx_defined")
         }
-        hasOneActiveConsumer = declaration.arguments["x-single-active-consumer"] == .bool(true)
-        priorityMax = try given.number("x-max-priority", in: 0...255) ?? (kind == .quorum ? 27 : 0)
+        hasSingleActiveConsumer = declaration.arguments["x-single-active-consumer"] == .bool(true)
+        maxPriority = try given.number("x-max-priority", in: 0...255) ?? (kind == .quorum ? 27 : 0)
         if kind == .quorum, case let limit = try given.number("x-delivery-limit", in: .min ... .max) ?? 20, limit >= 0 {
-            returnsMax = limit
+            deliveryLimit = limit
         }
-        hasUsualReturns = kind == .quorum && declaration.arguments["x-delivery-limit"] == nil
-        wantsEachDeadLetter = declaration.arguments["x-dead-letter-strategy"] == .text("at-least-once")
-        holdTimeMax = declaration.arguments["x-consumer-timeout"]?.number.flatMap { $0 > 0 ? $0 : nil }
+        hasDefaultDeliveryLimit = kind == .quorum && declaration.arguments["x-delivery-limit"] == nil
+        requestsAtLeastOnce = declaration.arguments["x-dead-letter-strategy"] == .text("at-least-once")
+        consumerTimeout = declaration.arguments["x-consumer-timeout"]?.number.flatMap { $0 > 0 ? $0 : nil }
     }
 
-    /// For what a client declares. It must meet more rules than a stored definition, which is not lost for a rule that came after it.
+    /// Validates a client's declaration. Stored definitions skip these extra checks, so that a new rule cannot
+    /// invalidate an existing queue.
     init(declared declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
         try self.init(declaration, isNamed: isNamed)
         let given = QueueArguments(declaration.arguments, of: declaration)
-        try given.refuse(Kind.foreignIdleArguments[kind] ?? [], for: kind)
-        try given.requireTruth("x-single-active-consumer")
-        try given.require("x-dead-letter-strategy", in: ["at-most-once", "at-least-once"], else: "invalid_dlx_strategy")
+        try given.refuse(Kind.unsupportedIgnoredArguments[kind] ?? [], for: kind)
+        try given.requireBool("x-single-active-consumer")
+        try given.require(
+            "x-dead-letter-strategy", in: ["at-most-once", "at-least-once"], else: "invalid_dlx_strategy")
         try given.require("x-queue-mode", in: ["default", "lazy"], else: "unsupported queue mode")
         try given.require(
             "x-queue-leader-locator", in: ["client-local", "balanced", "random", "least-leaders", "min-masters"],
             else: "invalid_queue_locator_arg")
         _ = try given.number("x-queue-version", in: 1...2)
-        for name: Name in ["x-quorum-initial-group-size", "x-initial-cluster-size"] { _ = try given.number(name, in: 1...Int.max) }
+        for name: ShortString in ["x-quorum-initial-group-size", "x-initial-cluster-size"] {
+            _ = try given.number(name, in: 1...Int.max)
+        }
         _ = try given.number("x-stream-max-segment-size-bytes", in: 0...Int.max)
     }
 
-    private mutating func set(_ wanted: Overflow) { overflow = wanted == .rejectAndBury && kind == .quorum ? .dropHead : wanted }
+    private mutating func set(_ wanted: Overflow) {
+        overflow = wanted == .rejectPublishDLX && kind == .quorum ? .dropHead : wanted
+    }
 
     /// Milliseconds of a time such as `7D`.
-    static func age(_ text: Name) -> Int? {
+    static func age(_ text: ShortString) -> Int? {
         let units: [Character: Int] = ["Y": 31_536_000, "M": 2_592_000, "D": 86_400, "h": 3600, "m": 60, "s": 1]
-        guard let unit = text.description.last.flatMap({ units[$0] }), let count = UInt32(text.description.dropLast()), count > 0
+        guard let unit = text.description.last.flatMap({ units[$0] }), let count = UInt32(text.description.dropLast()),
+            count > 0
         else {
             return nil
         }
-        return min(Int(count) * unit, Message.millisecondsMax / 1000) * 1000
+        return min(Int(count) * unit, Message.maxTtlMilliseconds / 1000) * 1000
     }
 
     /// Whether a message for a full queue is refused.
-    var rejects: Bool { overflow != .dropHead && (countMax < .max || bytesMax < .max) }
+    var rejectsWhenFull: Bool { overflow != .dropHead && (maxLength < .max || maxBytes < .max) }
 
-    /// Whether a dead letter that no queue takes waits for one, and is not dropped.
-    var keepsDeadLetters: Bool { wantsEachDeadLetter && overflow == .reject }
+    /// Whether a dead letter that no queue accepts is retried instead of dropped.
+    var retriesDeadLetters: Bool { requestsAtLeastOnce && overflow == .reject }
 
-    /// The level of a message with `priority`: higher ones leave first.
+    /// Maps a priority to a level. Higher levels are delivered first.
     func level(of priority: Int?) -> Int {
-        // Up to 4 is usual in a quorum queue.
-        kind == .quorum ? min(max(0, (priority ?? 0) - 4), priorityMax) : min(priority ?? 0, priorityMax)
+        // Quorum queues treat priorities up to 4 as normal.
+        kind == .quorum ? min(max(0, (priority ?? 0) - 4), maxPriority) : min(priority ?? 0, maxPriority)
     }
 
-    /// Adds what the keys of its topic ask for. The window itself drops the oldest records.
+    /// Applies the topic's settings. The share partition enforces the topic's drop-head limit itself.
     mutating func apply(_ topic: QueueConfiguration) {
         if let ttl = topic.ttl { timeToLive = min(timeToLive ?? .max, Int(ttl)) }
-        if topic.rejects, let most = topic.recordsMax { (overflow, countMax) = (.reject, min(countMax, most)) }
+        if topic.rejectsOnOverflow, let maximum = topic.maxRecords {
+            overflow = .reject
+            maxLength = min(maxLength, maximum)
+        }
     }
 
-    /// Adds the definition of a policy. Of two limits the lower one counts; else an argument counts before the policy, but for the
-    /// overflow of a quorum queue.
+    /// Applies a policy. The lower of two limits wins. Otherwise arguments take precedence, except for a quorum queue's
+    /// overflow mode.
     mutating func apply(policy: FieldTable, arguments: FieldTable) {
-        func lower(_ own: Int, _ name: Name, from least: Int = 0) -> Int {
-            policy[name]?.number.flatMap { $0 < least ? nil : min(own, $0) } ?? own
+        func lower(_ own: Int, _ name: ShortString, from minimum: Int = 0) -> Int {
+            policy[name]?.number.flatMap { $0 < minimum ? nil : min(own, $0) } ?? own
         }
-        if case let time = lower(holdTimeMax ?? .max, "consumer-timeout", from: 1), time < .max { holdTimeMax = time }
+        if case let time = lower(consumerTimeout ?? .max, "consumer-timeout", from: 1), time < .max {
+            consumerTimeout = time
+        }
         guard kind != .stream else {
-            (ageMax, bytesMax) = (
-                policy["max-age"]?.name.flatMap(QueueSettings.age) ?? ageMax, policy["max-length-bytes"]?.number ?? bytesMax
-            )
+            maxAge = policy["max-age"]?.name.flatMap(QueueSettings.age) ?? maxAge
+            maxBytes = policy["max-length-bytes"]?.number ?? maxBytes
             return
         }
         if case let time = lower(.max, "message-ttl"), time < timeToLive ?? .max { policyTimeToLive = time }
-        if case let time = lower(.max, "expires", from: 1), time <= Message.millisecondsMax {
-            unusedMax = min(unusedMax ?? .milliseconds(time), .milliseconds(time))
+        if case let time = lower(.max, "expires", from: 1), time <= Message.maxTtlMilliseconds {
+            idleExpiry = min(idleExpiry ?? .milliseconds(time), .milliseconds(time))
         }
-        (countMax, bytesMax) = (lower(countMax, "max-length"), lower(bytesMax, "max-length-bytes"))
-        if arguments["x-overflow"] == nil || kind == .quorum, let named = policy["overflow"]?.string.flatMap(Overflow.init) {
+        maxLength = lower(maxLength, "max-length")
+        maxBytes = lower(maxBytes, "max-length-bytes")
+        if arguments["x-overflow"] == nil || kind == .quorum,
+            let named = policy["overflow"]?.string.flatMap(Overflow.init)
+        {
             set(named)
         }
         if arguments["x-dead-letter-strategy"] == nil {
-            wantsEachDeadLetter = policy["dead-letter-strategy"] == .text("at-least-once")
+            requestsAtLeastOnce = policy["dead-letter-strategy"] == .text("at-least-once")
         }
         deadLetterExchange = deadLetterExchange ?? policy["dead-letter-exchange"]?.name
         deadLetterKey = deadLetterKey ?? policy["dead-letter-routing-key"]?.name
         if kind == .quorum, policy["delivery-limit"]?.number != nil {
-            returnsMax = lower(hasUsualReturns ? .max : returnsMax, "delivery-limit")
+            deliveryLimit = lower(hasDefaultDeliveryLimit ? .max : deliveryLimit, "delivery-limit")
         }
     }
 }

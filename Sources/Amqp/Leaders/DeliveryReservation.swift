@@ -1,15 +1,17 @@
-// Decides which messages of a durable queue are marked `redelivered` after a change of leader.
+// Decides which messages of a durable queue are marked `redelivered` after a leader change.
 //
-// Storing each delivery would be slow. So the leader stores bounds that are a block ahead of its deliveries, and delivers a message only
-// if the stored bounds cover it. After a crash the next leader marks all messages within those bounds. On a graceful shutdown the leader
-// stores the exact bounds, and on a leader move it sends them to its successor.
+// Storing each delivery would be slow. So the leader stores bounds that are a block ahead of its deliveries, and
+// delivers a message only if the stored bounds cover it. After a crash the next leader marks all messages within those
+// bounds. On a graceful shutdown the leader stores the exact bounds, and on a leader move it sends them to its
+// successor.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Shares
 
 final class DeliveryReservation {
-    /// Offsets that are reserved ahead. The block grows with the number of deliveries, so that a busy queue does not wait for writes.
+    /// Offsets that are reserved ahead. The block grows with the number of deliveries, so that a busy queue does not
+    /// wait for writes.
     private static let blockSizes: ClosedRange<Int64> = 256...4096
 
     private let cursor: QueueCursor
@@ -82,20 +84,20 @@ final class DeliveryReservation {
     }
 
     /// Stores the exact bounds.
-    func release(then: @escaping () -> Void) {
+    func release(completion: @escaping () -> Void) {
         reserved = delivered
         reserved.reservationId = 0
-        store(reserved, then: then)
+        store(reserved, completion: completion)
     }
 
-    private func store(_ bounds: DeliveryBounds, then: @escaping () -> Void) {
+    private func store(_ bounds: DeliveryBounds, completion: @escaping () -> Void) {
         cursor.deliveryBounds = bounds
         writesInFlight += 1
         cursor.store { [self] isStored in
             writesInFlight -= 1
             if isStored, writesInFlight == 0 { reserved = bounds }
             onProgress()
-            then()
+            completion()
         }
     }
 }

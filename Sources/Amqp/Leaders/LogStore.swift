@@ -1,5 +1,5 @@
-// The messages of a queue that is a topic. The window of its share group says which of them are ready, held and done; it is loaded when the log
-// has a record. For priorities and for a limit of bytes the store reads ahead.
+// The message store of a topic-backed queue. Its share partition tracks which messages are ready, acquired and
+// acknowledged, and is loaded once the log has a record. The store reads ahead to support priorities and byte limits.
 
 import Basics
 import Bytes
@@ -9,28 +9,31 @@ import Replication
 import Shares
 
 final class LogStore: QueueStore {
-    /// Priorities count among so many messages from the oldest ready one on.
+    /// Priorities apply within this many messages of the oldest ready one.
     private static let lookahead: Int64 = 1_000_000
-    /// Chunks that are read ahead in one turn of the loop.
-    private static let chunksPerTurn = 16
-    private static let voidsPerTurn = 10_000
+    /// Chunks read ahead per event-loop iteration.
+    private static let chunksPerIteration = 16
+    private static let skippedOffsetsPerIteration = 10_000
 
-    private unowned let host: AmqpHost
+    private unowned let engine: AmqpEngine
     private let queue: QueueDefinition
     private let log: QueueLog
     private var cursor: QueueCursor?
     private(set) var reservation: DeliveryReservation?
     /// If the share state has no delivery bounds, a former leader may have delivered all messages below this offset.
-    private let doubtEnd: Int64
+    private let possiblyDeliveredEnd: Int64
     /// The ready messages below `indexEnd` whose level is above 0.
     private var index = ReadyIndex()
     private var indexEnd: Int64 = 0
-    /// The bodies of the ready messages below `countedEnd`.
+    /// Total body bytes of the ready messages below `countedEnd`.
     private var byteCount = 0
     private var countedEnd: Int64 = 0
 
-    init(_ queue: QueueDefinition, _ log: QueueLog, doubtEnd: Int64, _ host: AmqpHost) {
-        (self.queue, self.log, self.doubtEnd, self.host) = (queue, log, doubtEnd, host)
+    init(_ queue: QueueDefinition, log: QueueLog, possiblyDeliveredEnd: Int64, engine: AmqpEngine) {
+        self.queue = queue
+        self.log = log
+        self.possiblyDeliveredEnd = possiblyDeliveredEnd
+        self.engine = engine
     }
 
     func open() -> Bool {
@@ -39,16 +42,17 @@ final class LogStore: QueueStore {
                 log.watch(above: log.start)
                 return true
             }
-            cursor = QueueCursor(host.groups, log.replica.id.topic, log.replica, in: log.epoch) { [host, id = queue.id] in
-                host.leaders.markDue(id)
+            cursor = QueueCursor(engine.groups, id: log.replica.id.topic, replica: log.replica, in: log.epoch) {
+                [engine, id = queue.id] in
+                engine.leaders.markDue(id)
             }
         }
         guard let cursor, cursor.isOpen else { return false }
         cursor.refresh()
         if reservation == nil {
-            let id = Int64(bitPattern: host.makeId().low | 1)
-            reservation = DeliveryReservation(cursor, id: id, fallbackEnd: doubtEnd) { [host, queue] in
-                host.leaders.markDue(queue.id)
+            let id = Int64(bitPattern: engine.makeId().low | 1)
+            reservation = DeliveryReservation(cursor, id: id, fallbackEnd: possiblyDeliveredEnd) { [engine, queue] in
+                engine.leaders.markDue(queue.id)
             }
         }
         return true
@@ -58,18 +62,20 @@ final class LogStore: QueueStore {
     var hasEnded: Bool { log.hasEnded || cursor?.hasEnded ?? false }
     func mayDeliver() -> Bool { cursor?.confirmLeadership() ?? true }
     var readyCount: Int { cursor?.readyCount ?? 0 }
-    var heldMax: Int { cursor?.heldMax ?? .max }
+    var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }
 
-    func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void) { log.append(batch, then: then) }
+    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
+        log.append(batch, completion: completion)
+    }
 
     // MARK: Reading ahead
 
     /// Visits the records of ready messages from `next` up to `end`, and moves `next`. Returns whether it got there.
-    private func scan(_ next: inout Int64, upTo end: Int64, _ visit: (Record) -> Void) -> Bool {
+    private func scan(_ next: inout Int64, upTo end: Int64, visit: (Record) -> Void) -> Bool {
         guard let cursor, let first = cursor.firstReady else { return true }
         next = max(next, first)
-        for _ in 0..<LogStore.chunksPerTurn {
+        for _ in 0..<LogStore.chunksPerIteration {
             guard next < end else { return true }
             guard let chunk = log.chunk(at: next) else { return false }
             let range = next..<min(chunk.range.upperBound, cursor.end)
@@ -78,12 +84,12 @@ final class LogStore: QueueStore {
             }
             next = range.upperBound
         }
-        host.leaders.markDue(queue.id)
+        engine.leaders.markDue(queue.id)
         return false
     }
 
     func readyByteCount() -> Int? {
-        // Members of the share group, and deletions of records, take messages without a word.
+        // Share consumers and record deletion bypass this counter, so reset it when no messages are ready.
         if readyCount == 0 { byteCount = 0 }
         return scan(&countedEnd, upTo: end) { byteCount += $0.value?.count ?? 0 } ? max(0, byteCount) : nil
     }
@@ -98,65 +104,70 @@ final class LogStore: QueueStore {
 
     // MARK: Messages
 
-    func first() -> Lookup {
+    func first() -> MessageLookup {
         guard let cursor else { return .none }
-        for _ in 0..<LogStore.voidsPerTurn {
+        for _ in 0..<LogStore.skippedOffsetsPerIteration {
             guard var offset = cursor.firstReady else { return .none }
-            if queue.settings.priorityMax > 0 {
-                guard readPriorities(from: offset) else { return .later }
-                index.tidy { cursor.deliveryCount(ofReady: $0) != nil }
-                // Each message that overtakes others adds runs to the stored state.
+            if queue.settings.maxPriority > 0 {
+                guard readPriorities(from: offset) else { return .pending }
+                index.removeStale { cursor.deliveryCount(ofReady: $0) != nil }
+                // Each out-of-order delivery adds offset ranges to the stored share state.
                 if let highest = index.first, cursor.hasFewRuns { offset = highest }
             }
             switch log.message(at: offset) {
-            case .later: return .later
+            case .pending: return .pending
             case .found(var entry):
-                entry.returnCount = cursor.deliveryCount(ofReady: offset) ?? 0
-                entry.isInDoubt = offset < reservation?.inherited.end(of: queue.settings.level(of: entry.mark.priority)) ?? doubtEnd
+                entry.requeueCount = cursor.deliveryCount(ofReady: offset) ?? 0
+                entry.isPossiblyDelivered =
+                    offset < reservation?.inherited.end(of: queue.settings.level(of: entry.ref.priority))
+                    ?? possiblyDeliveredEnd
                 return .found(entry)
-            case .none: if cursor.hold(offset) { cursor.finish([offset], nil) }
+            case .none: if cursor.acquire(offset) { cursor.finish([offset], cause: nil) }
             }
         }
-        host.leaders.markDue(queue.id)
-        return .later
+        engine.leaders.markDue(queue.id)
+        return .pending
     }
 
-    func held(_ id: Int64) -> Lookup { id < end ? log.message(at: id) : .later }
+    func acquiredMessage(_ id: Int64) -> MessageLookup { id < end ? log.message(at: id) : .pending }
 
-    func hold(_ mark: MessageMark) -> Bool {
-        guard cursor?.hold(mark.id) ?? false else { return false }
-        if mark.id < countedEnd { byteCount -= mark.bodyCount }
+    func acquire(_ ref: MessageRef) -> Bool {
+        guard cursor?.acquire(ref.id) ?? false else { return false }
+        if ref.id < countedEnd { byteCount -= ref.bodyBytes }
         return true
     }
 
-    func deliveryCount(_ id: Int64) -> Int { cursor?.deliveryCount(ofHeld: id) ?? 0 }
+    func deliveryCount(_ id: Int64) -> Int { cursor?.deliveryCount(ofAcquired: id) ?? 0 }
 
-    func release(_ marks: [MessageMark], wereSent: Bool) {
-        cursor?.release(marks.map(\.id), wereSent: wereSent)
-        for mark in marks {
-            if mark.id < countedEnd { byteCount += mark.bodyCount }
-            let level = queue.settings.level(of: mark.priority)
-            if mark.id < indexEnd, level > 0 { index.insert(mark.id, level: level) }
+    func release(_ refs: [MessageRef], wereSent: Bool) {
+        cursor?.release(refs.map(\.id), wereSent: wereSent)
+        for ref in refs {
+            if ref.id < countedEnd { byteCount += ref.bodyBytes }
+            let level = queue.settings.level(of: ref.priority)
+            if ref.id < indexEnd, level > 0 { index.insert(ref.id, level: level) }
         }
         guard !wereSent else { return }
-        for mark in marks.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: mark.id) == 0 {
-            reservation?.withdrawDelivery(mark.id, level: queue.settings.level(of: mark.priority))
+        for ref in refs.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: ref.id) == 0 {
+            reservation?.withdrawDelivery(ref.id, level: queue.settings.level(of: ref.priority))
         }
     }
 
-    func finish(_ ids: [Int64], _ reason: DeadLetter.Reason?) { cursor?.finish(ids, reason?.cause) }
+    func finish(_ ids: [Int64], reason: DeadLetter.Reason?) { cursor?.finish(ids, cause: reason?.cause) }
 
     func purge() {
         cursor?.purge()
-        (index, byteCount) = (ReadyIndex(), 0)
+        index = ReadyIndex()
+        byteCount = 0
     }
 
-    func rest() {
-        cursor?.announce()
-        log.rest()
+    func finishIteration() {
+        cursor?.publishChanges()
+        log.trimCache()
     }
 
-    func store(then: @escaping (Bool) -> Void) { if let cursor { cursor.store(then: then) } else { then(true) } }
+    func persist(completion: @escaping (Bool) -> Void) {
+        if let cursor { cursor.store(completion: completion) } else { completion(true) }
+    }
 
     func close() {
         log.close()

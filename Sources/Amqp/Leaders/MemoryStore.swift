@@ -7,21 +7,24 @@ import Metadata
 import Records
 
 final class MemoryStore: QueueStore {
-    private struct Kept {
+    private struct StoredMessage {
         var entry: QueuedMessage
-        var isHeld = false
+        var isAcquired = false
     }
 
-    private unowned let host: AmqpHost
+    private unowned let engine: AmqpEngine
     private let queue: QueueDefinition
-    private var messages: [Int64: Kept] = [:]
+    private var messages: [Int64: StoredMessage] = [:]
     /// All ready messages.
     private var index = ReadyIndex()
     private var byteCount = 0
     private(set) var readyCount = 0
     private(set) var end: Int64 = 0
 
-    init(_ queue: QueueDefinition, _ host: AmqpHost) { (self.queue, self.host) = (queue, host) }
+    init(_ queue: QueueDefinition, engine: AmqpEngine) {
+        self.queue = queue
+        self.engine = engine
+    }
 
     func open() -> Bool { true }
     var hasEnded: Bool { false }
@@ -29,66 +32,73 @@ final class MemoryStore: QueueStore {
     var reservation: DeliveryReservation? { nil }
     var unreadableSince: Instant? { nil }
     func readyByteCount() -> Int? { byteCount }
-    var heldMax: Int { .max }
+    var maxAcquired: Int { .max }
 
-    func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void) {
-        // The clients of this broker are blocked much earlier. Those of others, and dead letters, are not.
-        guard host.messageMemory.used / 2 <= host.messageMemory.max + CommandAssembler.bodyMax else {
-            host.logger.warning(
-                "connection", "rejected AMQP messages: temporary queues have more than twice martlet.amqp.queues.max.bytes",
-                [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
-            return then(.full(fitting: []))
+    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
+        // Local publishers are blocked much earlier, but remote publishers and dead letters are not.
+        guard engine.messageMemory.used / 2 <= engine.messageMemory.max + CommandAssembler.maxBodyBytes else {
+            engine.logger.warning(
+                "connection",
+                message: "rejected AMQP messages: temporary queues have more than twice martlet.amqp.queues.max.bytes",
+                fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
+            return completion(.full(fitting: []))
         }
         for record in records(of: batch) {
-            let entry = QueuedMessage(id: end, message: Message.of(record.copied(), in: queue.name), arrival: host.node.wallClock)
-            (messages[end], end) = (Kept(entry: entry), end + 1)
-            host.messageMemory.used += entry.message.weight
-            makeReady(entry.mark)
+            let entry = QueuedMessage(
+                id: end, message: Message.of(record.copied(), in: queue.name), arrival: engine.node.wallClock)
+            messages[end] = StoredMessage(entry: entry)
+            end += 1
+            engine.messageMemory.used += entry.message.memoryBytes
+            makeReady(entry.ref)
         }
-        then(.stored)
+        completion(.stored)
     }
 
-    private func makeReady(_ mark: MessageMark) {
-        (readyCount, byteCount) = (readyCount + 1, byteCount + mark.bodyCount)
-        index.insert(mark.id, level: queue.settings.level(of: mark.priority))
+    private func makeReady(_ ref: MessageRef) {
+        readyCount += 1
+        byteCount += ref.bodyBytes
+        index.insert(ref.id, level: queue.settings.level(of: ref.priority))
     }
 
-    func first() -> Lookup { index.first.map(held) ?? .none }
+    func first() -> MessageLookup { index.first.map(acquiredMessage) ?? .none }
 
-    func held(_ id: Int64) -> Lookup { messages[id].map { .found($0.entry) } ?? .none }
+    func acquiredMessage(_ id: Int64) -> MessageLookup { messages[id].map { .found($0.entry) } ?? .none }
 
-    func hold(_ mark: MessageMark) -> Bool {
-        guard let kept = messages[mark.id], !kept.isHeld else { return false }
-        messages[mark.id]?.isHeld = true
-        (readyCount, byteCount) = (readyCount - 1, byteCount - kept.entry.message.body.count)
-        index.tidy { messages[$0]?.isHeld == false }
+    func acquire(_ ref: MessageRef) -> Bool {
+        guard let stored = messages[ref.id], !stored.isAcquired else { return false }
+        messages[ref.id]?.isAcquired = true
+        readyCount -= 1
+        byteCount -= stored.entry.message.body.count
+        index.removeStale { messages[$0]?.isAcquired == false }
         return true
     }
 
-    func deliveryCount(_ id: Int64) -> Int { (messages[id]?.entry.returnCount ?? 0) + 1 }
+    func deliveryCount(_ id: Int64) -> Int { (messages[id]?.entry.requeueCount ?? 0) + 1 }
 
-    func release(_ marks: [MessageMark], wereSent: Bool) {
-        for mark in marks {
-            guard var kept = messages[mark.id], kept.isHeld else { continue }
-            kept.isHeld = false
-            if wereSent { kept.entry.returnCount += 1 }
-            messages[mark.id] = kept
-            makeReady(kept.entry.mark)
+    func release(_ refs: [MessageRef], wereSent: Bool) {
+        for ref in refs {
+            guard var stored = messages[ref.id], stored.isAcquired else { continue }
+            stored.isAcquired = false
+            if wereSent { stored.entry.requeueCount += 1 }
+            messages[ref.id] = stored
+            makeReady(stored.entry.ref)
         }
     }
 
-    func finish(_ ids: [Int64], _ reason: DeadLetter.Reason?) {
-        for id in ids { host.messageMemory.used -= messages.removeValue(forKey: id)?.entry.message.weight ?? 0 }
-        // The memory of a long queue goes when it is empty.
+    func finish(_ ids: [Int64], reason: DeadLetter.Reason?) {
+        for id in ids { engine.messageMemory.used -= messages.removeValue(forKey: id)?.entry.message.memoryBytes ?? 0 }
+        // Free the dictionary's storage once a long queue has drained.
         if messages.isEmpty, messages.capacity > 64 { messages = [:] }
     }
 
     func purge() {
-        finish(messages.filter { !$0.value.isHeld }.map(\.key), nil)
-        (index, readyCount, byteCount) = (ReadyIndex(), 0, 0)
+        finish(messages.filter { !$0.value.isAcquired }.map(\.key), reason: nil)
+        index = ReadyIndex()
+        readyCount = 0
+        byteCount = 0
     }
 
-    func rest() {}
-    func store(then: @escaping (Bool) -> Void) { then(true) }
-    func close() { finish(Array(messages.keys), nil) }
+    func finishIteration() {}
+    func persist(completion: @escaping (Bool) -> Void) { completion(true) }
+    func close() { finish(Array(messages.keys), reason: nil) }
 }

@@ -1,7 +1,7 @@
-// The queues that this broker leads, and how much they may send to each client. The leader of a queue that a client of AMQP has declared is
-// there from the beginning of its epoch, since messages expire without consumers; others come with the first call.
+// Manages the queues that this broker leads, and the delivery credit of each connection. Leaders of queues declared
+// over AMQP start with their epoch, because messages expire even without consumers. Others start on first use.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import ClusterImage
@@ -13,184 +13,202 @@ import Replicas
 import Replication
 import Shares
 
-/// What serves a queue or a stream.
+/// The leader of a queue or stream.
 protocol QueueLeader: AnyObject {
     var hasEnded: Bool { get }
-    var guests: Guests { get }
+    var attachedBrokers: AttachedBrokers { get }
     var consumerCount: Int { get }
 
-    /// Takes a call of the present term of `guest`. `work` follows.
-    func receive(_ call: QueueCall, from guest: Guest)
-    /// Nothing more comes from `node`, and nothing reaches it.
+    /// Handles a call from the broker's current attachment term. `process` runs afterward.
+    func receive(_ call: QueueCall, from broker: AttachedBroker)
+    /// Drops the state of a broker whose peer link was reset.
     func forget(_ node: NodeId)
-    func markPresent(_ node: NodeId, in epoch: LeaderEpoch)
-    /// Does all that can be done now.
-    func work()
+    func markReattached(_ node: NodeId, in epoch: LeaderEpoch)
+    /// Processes all pending work.
+    func process()
     func close()
 }
 
-/// A broker in one term of its attachment to a queue.
-final class Guest {
+/// A leader's view of one broker's `QueueHandle`, for one attachment term.
+final class AttachedBroker {
     let node: NodeId
     let term: Int64
     private let queue: Uuid
-    private unowned let host: AmqpHost
-    /// False once it has a later term, or is forgotten.
+    private unowned let engine: AmqpEngine
+    /// False once the broker has reattached or been dropped.
     fileprivate(set) var isAttached = true
-    /// What each of its consumers holds, as its broker sees it.
-    private(set) var heldCounts: [Int64: Int] = [:]
-    /// Its dispositions that must be stored, and those of them that it knows to be.
+    /// Unacked messages per consumer, as the attached broker sees them.
+    private(set) var unackedCounts: [Int64: Int] = [:]
+    /// Received dispositions that must be stored. `storedCount` of them have been confirmed to the broker.
     var disposedCount = 0
     var storedCount = 0
-    /// The messages that it has rejected and whose dead letters are not stored, each with the number of dispositions before it.
+    /// Rejected messages whose dead letters are not yet stored, each with the number of preceding dispositions.
     var rejections: [Int64: Int] = [:]
-    /// Its questions that wait until so many dispositions are stored.
+    /// Flush requests, each waiting until `count` dispositions are stored.
     var flushes: [(count: Int, respond: () -> Void)] = []
 
-    fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, _ host: AmqpHost) {
-        (self.node, self.term, self.queue, self.host) = (node, term, queue, host)
+    fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, engine: AmqpEngine) {
+        self.node = node
+        self.term = term
+        self.queue = queue
+        self.engine = engine
     }
 
-    func countHeld(_ change: Int, by consumer: Int64) {
-        let count = heldCounts[consumer, default: 0] + change
-        heldCounts[consumer] = count > 0 && consumer != 0 ? count : nil
+    func countUnacked(_ change: Int, by consumer: Int64) {
+        let count = unackedCounts[consumer, default: 0] + change
+        unackedCounts[consumer] = count > 0 && consumer != 0 ? count : nil
     }
 
-    func send(_ event: QueueEvent) { if isAttached { host.mailroom.send(.event(queue: queue, term: term, event), to: node) } }
+    func send(_ event: QueueEvent) {
+        if isAttached { engine.peerTransport.send(.event(queue: queue, term: term, event), to: node) }
+    }
 }
 
-final class Guests {
-    fileprivate var byNode: [NodeId: Guest] = [:]
+final class AttachedBrokers {
+    fileprivate var byNode: [NodeId: AttachedBroker] = [:]
 
-    var all: [Guest] { byNode.values.sorted { $0.node < $1.node } }
+    var all: [AttachedBroker] { byNode.values.sorted { $0.node < $1.node } }
 }
 
 /// A consumer at the leader of its queue.
-final class Taker {
-    let guest: Guest
-    var terms: ConsumerTerms
-    /// Since when this leader knows it.
+final class LeaderConsumer {
+    let broker: AttachedBroker
+    var options: ConsumerOptions
+    /// When the consumer was registered with this leader.
     let start: Timestamp
 
-    init(_ guest: Guest, _ terms: ConsumerTerms, start: Timestamp) { (self.guest, self.terms, self.start) = (guest, terms, start) }
+    init(_ broker: AttachedBroker, options: ConsumerOptions, start: Timestamp) {
+        self.broker = broker
+        self.options = options
+        self.start = start
+    }
 
-    var heldCount: Int { guest.heldCounts[terms.id] ?? 0 }
+    var unackedCount: Int { broker.unackedCounts[options.id] ?? 0 }
 }
 
 final class QueueLeaders {
-    /// A delivery may look at all consumers of its queue.
-    static let consumersMax = 10_000
-    /// Bytes that this broker has sent for a client, and that the client has not read, at which its consumers get nothing more.
-    private static let unreadMax = 256 << 10
+    /// Bounded because each delivery may scan all consumers of the queue.
+    static let maxConsumers = 10_000
+    /// Deliveries to a connection pause at this many unread bytes.
+    private static let maxUnreadBytes = 256 << 10
 
     private struct ClientKey: Hashable {
         let node: NodeId
         let client: UInt64
     }
 
-    private unowned let host: AmqpHost
+    private unowned let engine: AmqpEngine
     private var leaders: [Uuid: any QueueLeader] = [:]
-    /// The epoch in which each queue has had a leader here last.
-    private var served: [Uuid: LeaderEpoch] = [:]
+    /// The last epoch in which this broker led each queue.
+    private var lastLedEpochs: [Uuid: LeaderEpoch] = [:]
     /// The exact delivery bounds of the queues that this broker has led.
     private var handovers: [Uuid: DeliveryBounds] = [:]
-    /// Queues that this broker shall lead and does not yet. A later view comes when it does, without naming them.
-    private var late: Set<Uuid> = []
+    /// Queues assigned to this broker whose replica is not leading yet. The view that follows will not list them as
+    /// changed.
+    private var awaitingLeadership: Set<Uuid> = []
     /// Leaders that have work, in order and as a set.
     private var due: [Uuid] = []
     private var isDue: Set<Uuid> = []
     private var unread: [ClientKey: Int] = [:]
     /// The queues that wait for a client to read.
     private var starved: [ClientKey: Set<Uuid>] = [:]
-    /// These queues take turns in being first, or one of them could use up all room of the client.
+    /// Rotates the order of starved queues, so that one cannot take all of a connection's credit.
     private var refillCount = 0
-    /// Bytes of the chunks of all logs, and the logs that have had some in the last second.
-    var cachedCount = 0
-    var cachingCount = 0
-    let stores: StoreRound
+    /// Bytes cached by all queue logs. `cachingLogCount` is the number of logs that cached chunks in the last second.
+    var cachedBytes = 0
+    var cachingLogCount = 0
+    let ackFlushScheduler: AckFlushScheduler
 
-    init(_ host: AmqpHost) { (self.host, stores) = (host, StoreRound(host)) }
+    init(_ engine: AmqpEngine) {
+        self.engine = engine
+        ackFlushScheduler = AckFlushScheduler(engine)
+    }
 
     var hasWork: Bool { !due.isEmpty }
 
     func markDue(_ id: Uuid) {
         guard isDue.insert(id).inserted else { return }
         due.append(id)
-        host.wake()
+        engine.wake()
     }
 
-    func work() {
+    func process() {
         for id in exchange(&due, with: []) {
             isDue.remove(id)
             guard let leader = leaders[id] else { continue }
             guard leader.hasEnded else {
-                leader.work()
+                leader.process()
                 continue
             }
             close(id)
-            host.after(.milliseconds(100)) { self.follow([id]) }
+            engine.after(.milliseconds(100)) { self.updateLeadership([id]) }
         }
     }
 
     // MARK: Leadership
 
-    /// Applies the present definitions and leaders of queues.
-    func follow(_ ids: Set<Uuid>) {
-        for id in ids.union(exchange(&late, with: [])).sorted() {
-            let queue = host.table.queues[id]
+    /// Starts and stops leaders to match the current metadata.
+    func updateLeadership(_ ids: Set<Uuid>) {
+        for id in ids.union(exchange(&awaitingLeadership, with: [])).sorted() {
+            let queue = engine.table.queues[id]
             if queue == nil || leaders[id]?.hasEnded ?? false { close(id) }
             guard let queue else {
-                served[id] = nil
+                lastLedEpochs[id] = nil
                 handovers[id] = nil
                 continue
             }
-            guard leaders[id] != nil || queue.wasDeclared && host.place(of: queue)?.node == host.nodeId else { continue }
-            if leader(of: queue) == nil { late.insert(id) } else { markDue(id) }
+            guard leaders[id] != nil || queue.wasDeclared && engine.location(of: queue)?.node == engine.nodeId else {
+                continue
+            }
+            if leader(of: queue) == nil { awaitingLeadership.insert(id) } else { markDue(id) }
         }
     }
 
     /// Nil if this broker does not lead the queue.
     private func leader(of queue: QueueDefinition) -> (any QueueLeader)? {
         if let known = leaders[queue.id] { return known }
-        guard let place = host.place(of: queue), place.node == host.nodeId else { return nil }
+        guard let location = engine.location(of: queue), location.node == engine.nodeId else { return nil }
         if queue.home != nil {
-            leaders[queue.id] = WorkQueue(queue, MemoryStore(queue, host), rollCall: nil, host)
-        } else if let replica = host.context.view.topic(queue.id)?.replicas[0], let state = replica.leader,
-            state.epoch == place.epoch
+            leaders[queue.id] = WorkQueue(
+                queue, store: MemoryStore(queue, engine: engine), reattachEpoch: nil, engine: engine)
+        } else if let replica = engine.context.view.topic(queue.id)?.replicas[0], let state = replica.leader,
+            state.epoch == location.epoch
         {
-            let (log, end) = (QueueLog(queue, replica, state.epoch, host), replica.log.endOffset.rawValue)
+            let log = QueueLog(queue, replica: replica, epoch: state.epoch, engine: engine)
+            let end = replica.log.endOffset.rawValue
             guard queue.settings.kind != .stream else {
-                leaders[queue.id] = StreamLeader(queue, log, host)
+                leaders[queue.id] = StreamLeader(queue, log: log, engine: engine)
                 return leaders[queue.id]
             }
-            let isAgain = served.updateValue(state.epoch, forKey: queue.id) == state.epoch
-            let (doubtEnd, isFirst) = (
-                isAgain ? end : state.epochStart.rawValue, !isAgain && state.epoch.rawValue == 0 && state.epochStart == .zero
-            )
+            let isSameEpoch = lastLedEpochs.updateValue(state.epoch, forKey: queue.id) == state.epoch
+            let possiblyDeliveredEnd = isSameEpoch ? end : state.epochStart.rawValue
+            let isFirst = !isSameEpoch && state.epoch.rawValue == 0 && state.epochStart == .zero
             leaders[queue.id] = WorkQueue(
-                queue, LogStore(queue, log, doubtEnd: doubtEnd, host), rollCall: isFirst ? nil : state.epoch, host)
+                queue, store: LogStore(queue, log: log, possiblyDeliveredEnd: possiblyDeliveredEnd, engine: engine),
+                reattachEpoch: isFirst ? nil : state.epoch, engine: engine)
         }
         return leaders[queue.id]
     }
 
     private func close(_ id: Uuid) {
         guard let leader = leaders.removeValue(forKey: id) else { return }
-        for guest in leader.guests.all {
-            guest.send(.detached)
-            guest.isAttached = false
+        for broker in leader.attachedBrokers.all {
+            broker.send(.detached)
+            broker.isAttached = false
         }
         if let bounds = (leader as? WorkQueue)?.store.reservation?.handover { handovers[id] = bounds }
         leader.close()
     }
 
-    /// Sends the exact delivery bounds to a new leader. Its roll call can arrive before the metadata that names it.
+    /// Sends the exact delivery bounds to a new leader. Its reattach request can arrive before the metadata that names
+    /// it.
     func handOver(_ id: Uuid, to node: NodeId, in epoch: LeaderEpoch) {
-        if let current = leaders[id] as? WorkQueue, served[id] ?? epoch < epoch {
+        if let current = leaders[id] as? WorkQueue, lastLedEpochs[id] ?? epoch < epoch {
             current.isHandingOver = true
             if let bounds = current.store.reservation?.handover { handovers[id] = bounds }
         }
-        guard let bounds = handovers[id], host.mailroom.supportsQueueRecovery(node) else { return }
-        host.mailroom.send(.handover(queue: id, bounds), to: node)
+        guard let bounds = handovers[id], engine.peerTransport.supportsQueueRecovery(node) else { return }
+        engine.peerTransport.send(.handover(queue: id, bounds), to: node)
     }
 
     func receive(handover bounds: DeliveryBounds, of id: Uuid, from node: NodeId) {
@@ -208,29 +226,32 @@ final class QueueLeaders {
             queue.isHandingOver = true
             guard let reservation = queue.store.reservation, reservation.isActive else { continue }
             remaining += 1
-            reservation.release(then: finish)
+            reservation.release(completion: finish)
         }
         finish()
     }
 
     func closeAll() {
         for id in leaders.keys.sorted() { close(id) }
-        stores.close()
+        ackFlushScheduler.close()
     }
 
-    // MARK: Figures
+    // MARK: Statistics
 
     /// Nil unless this broker leads the queue.
     func length(of queue: QueueDefinition) -> AmqpSample.Queue? {
-        guard host.place(of: queue)?.node == host.nodeId else { return nil }
+        guard engine.location(of: queue)?.node == engine.nodeId else { return nil }
         var length = AmqpSample.Queue(host: queue.declaration.host.description, name: queue.name.description)
-        (length.consumers, length.deadLetters) = (leaders[queue.id]?.consumerCount ?? 0, queue.knownTraffic?.deadLetterCount ?? 0)
+        length.consumers = leaders[queue.id]?.consumerCount ?? 0
+        length.deadLetters = queue.knownTraffic?.deadLetterCount ?? 0
         if queue.home != nil, let leader = leaders[queue.id] as? WorkQueue {
-            (length.ready, length.unacknowledged) = (leader.store.readyCount, leader.holds.count)
-        } else if let replica = host.context.view.topic(queue.id)?.replicas[0] {
+            length.ready = leader.store.readyCount
+            length.unacknowledged = leader.unacked.count
+        } else if let replica = engine.context.view.topic(queue.id)?.replicas[0] {
             let (ready, held, members) =
                 queue.declared.kind == .stream
-                ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0) : host.groups.length(ofQueue: replica)
+                ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0)
+                : engine.groups.length(ofQueue: replica)
             (length.ready, length.unacknowledged, length.consumers) = (ready, held, length.consumers + members)
         }
         return length
@@ -240,71 +261,90 @@ final class QueueLeaders {
         leaders.values.compactMap { leader in
             guard let queue = leader as? WorkQueue else { return nil }
             let topic = queue.queue.declaration.topic
-            if let since = queue.store.unreadableSince { return QueueStall(topic, .read, for: host.loop.now - since) }
-            return queue.burialsFailingSince.flatMap { QueueStall(topic, .deadLetter, for: host.loop.now - $0) }
+            if let since = queue.store.unreadableSince {
+                return QueueStall(topic, operation: .read, for: engine.loop.now - since)
+            }
+            return queue.deadLettersFailingSince.flatMap {
+                QueueStall(topic, operation: .deadLetter, for: engine.loop.now - $0)
+            }
         }
     }
 
     /// The broker and the id of the only consumer that gets messages; nil if all do.
     func activeConsumer(of queue: QueueDefinition) -> String? {
-        guard queue.settings.hasOneActiveConsumer else { return nil }
-        return (leaders[queue.id] as? WorkQueue)?.takers.first.map { "\($0.guest.node) \($0.terms.id)" }
+        guard queue.settings.hasSingleActiveConsumer else { return nil }
+        return (leaders[queue.id] as? WorkQueue)?.consumers.first.map { "\($0.broker.node) \($0.options.id)" }
     }
 
-    // MARK: Letters
+    // MARK: Peer messages
 
     func receive(_ call: QueueCall, for id: Uuid, term: Int64, from node: NodeId) {
         if case .attach(let attachment) = call {
-            guard let leader = host.table.queues[id].flatMap(leader) else {
-                return host.mailroom.send(.event(queue: id, term: term, .detached), to: node)
+            guard let leader = engine.table.queues[id].flatMap(leader) else {
+                return engine.peerTransport.send(.event(queue: id, term: term, .detached), to: node)
             }
             if let end = startOfLoss(in: attachment, of: id) {
-                return host.mailroom.send(.event(queue: id, term: term, .truncated(end: end)), to: node)
+                return engine.peerTransport.send(.event(queue: id, term: term, .truncated(end: end)), to: node)
             }
-            leader.guests.byNode.updateValue(Guest(node, term: term, of: id, host), forKey: node)?.isAttached = false
+            leader.attachedBrokers.byNode.updateValue(
+                AttachedBroker(node, term: term, of: id, engine: engine), forKey: node)?.isAttached = false
         }
-        guard let leader = leaders[id], let guest = leader.guests.byNode[node], guest.term == term else { return }
-        if case .attach(let attachment) = call { for claim in attachment.claims { guest.countHeld(1, by: claim.consumer) } }
-        if case .dispose(let ids, let consumer, _) = call { guest.countHeld(-ids.count, by: consumer) }
-        leader.receive(call, from: guest)
+        guard let leader = leaders[id], let broker = leader.attachedBrokers.byNode[node], broker.term == term else {
+            return
+        }
+        if case .attach(let attachment) = call {
+            for claim in attachment.claims { broker.countUnacked(1, by: claim.consumer) }
+        }
+        if case .dispose(let ids, let consumer, _) = call { broker.countUnacked(-ids.count, by: consumer) }
+        leader.receive(call, from: broker)
         markDue(id)
     }
 
-    /// Returns where the log has lost its tail, if the attachment has messages from there. Their acknowledgements would otherwise
-    /// apply to the new messages at the same offsets.
+    /// Returns where the log has lost its tail, if the attachment has messages from there. Their acknowledgements would
+    /// otherwise apply to the new messages at the same offsets.
     private func startOfLoss(in attachment: Attachment, of id: Uuid) -> Int64? {
-        guard let epoch = attachment.deliveryEpoch, let log = host.context.view.topic(id)?.replicas[0]?.log,
-            epoch < log.epochs.latest ?? epoch, let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
+        guard let epoch = attachment.deliveryEpoch, let log = engine.context.view.topic(id)?.replicas[0]?.log,
+            epoch < log.epochs.latest ?? epoch,
+            let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
         else { return nil }
-        return attachment.claims.contains { $0.mark.id >= end } || attachment.unstored.contains { $0.id >= end } ? end : nil
+        return attachment.claims.contains { $0.mark.id >= end } || attachment.unstored.contains { $0.id >= end }
+            ? end : nil
     }
 
-    func markPresent(_ node: NodeId, at id: Uuid, in epoch: LeaderEpoch) { leaders[id]?.markPresent(node, in: epoch) }
+    func markReattached(_ node: NodeId, at id: Uuid, in epoch: LeaderEpoch) {
+        leaders[id]?.markReattached(node, in: epoch)
+    }
 
     func forget(_ node: NodeId) {
-        (unread, starved) = (unread.filter { $0.key.node != node }, starved.filter { $0.key.node != node })
+        unread = unread.filter { $0.key.node != node }
+        starved = starved.filter { $0.key.node != node }
         for (id, leader) in leaders.sorted(by: { $0.key < $1.key }) {
-            leader.guests.byNode.removeValue(forKey: node)?.isAttached = false
+            leader.attachedBrokers.byNode.removeValue(forKey: node)?.isAttached = false
             leader.forget(node)
             markDue(id)
         }
     }
 
-    // MARK: Room of clients
+    // MARK: Flow control
 
-    /// Whether a consumer of the queue `id` may get a message. If its client must read first, the queue works again then.
-    func hasRoom(_ taker: Taker, in id: Uuid) -> Bool {
-        guard taker.terms.prefetch == 0 || taker.heldCount < taker.terms.prefetch, taker.guest.isAttached else { return false }
-        let key = ClientKey(node: taker.guest.node, client: taker.terms.client)
-        guard unread[key, default: 0] >= QueueLeaders.unreadMax else { return true }
+    /// Whether the consumer has prefetch capacity and credit. If it lacks credit, the queue is woken when credit
+    /// arrives.
+    func hasCapacity(_ leaderConsumer: LeaderConsumer, in id: Uuid) -> Bool {
+        guard leaderConsumer.options.prefetch == 0 || leaderConsumer.unackedCount < leaderConsumer.options.prefetch,
+            leaderConsumer.broker.isAttached
+        else { return false }
+        let key = ClientKey(node: leaderConsumer.broker.node, client: leaderConsumer.options.client)
+        guard unread[key, default: 0] >= QueueLeaders.maxUnreadBytes else { return true }
         starved[key, default: []].insert(id)
         return false
     }
 
-    func deliver(_ entry: QueuedMessage, to taker: Taker) {
-        taker.guest.countHeld(1, by: taker.terms.id)
-        unread[ClientKey(node: taker.guest.node, client: taker.terms.client), default: 0] += entry.message.weight
-        taker.guest.send(.deliver(consumer: taker.terms.id, client: taker.terms.client, entry))
+    func deliver(_ entry: QueuedMessage, to leaderConsumer: LeaderConsumer) {
+        leaderConsumer.broker.countUnacked(1, by: leaderConsumer.options.id)
+        unread[ClientKey(node: leaderConsumer.broker.node, client: leaderConsumer.options.client), default: 0] +=
+            entry.message.memoryBytes
+        leaderConsumer.broker.send(
+            .deliver(consumer: leaderConsumer.options.id, client: leaderConsumer.options.client, entry))
     }
 
     func credit(_ count: Int, to client: UInt64, of node: NodeId) {
@@ -312,7 +352,7 @@ final class QueueLeaders {
         let left = unread[key, default: 0] - count
         unread[key] = left > 0 ? left : nil
         guard let waiting = starved.removeValue(forKey: key) else { return }
-        refillCount = Int(truncatingIfNeeded: lastingDigest([1], seed: UInt64(refillCount)) >> 1)
+        refillCount = Int(truncatingIfNeeded: stableHash([1], seed: UInt64(refillCount)) >> 1)
         for id in waiting.sorted().rotated(by: refillCount) { markDue(id) }
     }
 }

@@ -1,6 +1,7 @@
-// The log of a queue or a stream at its leader: appends batches, and reads messages. The loop reads what is in memory, the pool all else.
+// The leader's access to the log of a queue or stream: appends batches and reads messages through a small chunk cache.
+// In-memory data is read on the event loop, everything else on the thread pool.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Bytes
@@ -13,100 +14,107 @@ import Replicas
 import Replication
 
 final class QueueLog {
-    /// Chunks that a log keeps for further reads, and the bytes of those of all logs.
-    private static let chunksMax = (ofQueue: 3, ofStream: 4)
-    private static let cachedMax = 32 << 20
-    /// The bytes of one read. Those from memory cost little each, so that all queues in use share `readsTogether` for them. The readers of
-    /// a stream would push each other's chunks out sooner.
+    /// Cached chunks per log. `maxCachedBytes` limits the total over all logs.
+    private static let maxChunks = (ofQueue: 3, ofStream: 4)
+    private static let maxCachedBytes = 32 << 20
+    /// Bytes per read. In-memory reads are cheap, so active queues divide `sharedReadBytes` among them. Streams use the
+    /// maximum, because their consumers would evict each other's smaller chunks sooner.
     private static let readSizes = (16 << 10)...(128 << 10)
-    private static let readsTogether = 2 << 20
+    private static let sharedReadBytes = 2 << 20
 
     let replica: Partition
     let epoch: LeaderEpoch
-    private let host: AmqpHost
+    private let engine: AmqpEngine
     private let queue: QueueDefinition
-    /// The one that was used last is the last.
+    /// Ordered from least to most recently used.
     private var chunks: [Chunk] = []
     private var isReading = false
-    private var isForgetting = false
+    private var isEvictionScheduled = false
     private var wasUsed = false
-    /// The offset of the message that was asked for last.
-    private var lastAsked: Int64 = -1
+    private var lastReadOffset: Int64 = -1
     private(set) var unreadableSince: Instant?
-    private var growth: Partition.WatchToken?
+    private var growthWatch: Partition.WatchToken?
 
-    init(_ queue: QueueDefinition, _ replica: Partition, _ epoch: LeaderEpoch, _ host: AmqpHost) {
-        (self.queue, self.replica, self.epoch, self.host) = (queue, replica, epoch, host)
+    init(_ queue: QueueDefinition, replica: Partition, epoch: LeaderEpoch, engine: AmqpEngine) {
+        self.queue = queue
+        self.replica = replica
+        self.epoch = epoch
+        self.engine = engine
     }
 
     private var isStream: Bool { queue.settings.kind == .stream }
     var start: Int64 { replica.log.startOffset.rawValue }
-    /// Records of open transactions wait.
+    /// The last stable offset, so records of open transactions are not delivered.
     var end: Int64 { replica.lastStableOffset.rawValue }
-    var hasEnded: Bool { replica.leaderEpoch != epoch || host.context.view.topic(queue.id)?.replicas[0] !== replica }
+    var hasEnded: Bool { replica.leaderEpoch != epoch || engine.context.view.topic(queue.id)?.replicas[0] !== replica }
 
     // MARK: Writing
 
-    func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void) {
+    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
         let operation = AppendOperation(
-            host.context, for: OwnCaller(host.context), count: 1, acks: -1, timeoutMs: 10_000, allowsZstd: false,
-            checkTransaction: { _, _, _, finish in finish(.failure(UnreadableMail())) },
+            engine.context, for: InternalCaller(engine.context), count: 1, acks: -1, timeoutMs: 10_000,
+            allowsZstd: false,
+            checkTransaction: { _, _, _, finish in finish(.failure(MalformedPeerMessage())) },
             finish: { [self] operation in
-                if case .stored(let base, _, _) = operation.parts[0].result { keepIfNext(batch, at: base) }
-                then(operation.parts[0].result.map(QueueLog.verdict) ?? .again)
+                if case .stored(let base, _, _) = operation.parts[0].result { cacheIfNext(batch, at: base) }
+                completion(operation.parts[0].result.map(QueueLog.appendResult) ?? .retry)
             })
-        operation.append(batch, to: 0, of: host.context.view.topic(queue.id))
+        operation.append(batch, to: 0, of: engine.context.view.topic(queue.id))
         operation.startWaiting()
     }
 
-    /// Consumers that keep up get a batch without a read of the log. The append has written offset and time into it, unless it was there.
-    private func keepIfNext(_ bytes: ByteSlice, at base: Offset) {
-        guard let last = chunks.last?.range, last.upperBound == base.rawValue, last.contains(lastAsked), !hasEnded,
+    /// Caches an appended batch so that caught-up consumers need no log read. The append has set its offset and
+    /// timestamp, unless it was a duplicate.
+    private func cacheIfNext(_ bytes: ByteSlice, at base: Offset) {
+        guard let last = chunks.last?.range, last.upperBound == base.rawValue, last.contains(lastReadOffset), !hasEnded,
             bytes.count <= QueueLog.readSizes.upperBound, base > .zero,
-            // It may be a part of much larger mail.
+            // Copy a slice, which could otherwise retain a much larger peer request.
             let batch = RecordBatch(bytes.count == bytes.memory.capacity ? bytes : ByteSlice(bytes.array)),
             batch.header.baseOffset == base, let chunk = try? Chunk(batch)
         else { return }
-        _ = keep(chunk)
+        _ = cache(chunk)
     }
 
-    private static func verdict(_ outcome: AppendOutcome) -> AppendVerdict {
+    private static func appendResult(_ outcome: AppendOutcome) -> QueueAppendResult {
         switch outcome {
         case .stored: .stored
         case .failed(.log(.queueIsFull)): .full(fitting: [])
-        case .failed(.log(.storage(.file(let error)))) where error.kind == .noSpace: .noDisk
-        case .failed(.batch), .failed(.refused), .failed(.log(.outOfOrderSequence)), .failed(.log(.fencedProducerEpoch)): .failed
-        case .failed: .again
+        case .failed(.log(.storage(.file(let error)))) where error.kind == .noSpace: .diskFull
+        case .failed(.batch), .failed(.refused), .failed(.log(.outOfOrderSequence)),
+            .failed(.log(.fencedProducerEpoch)):
+            .failed
+        case .failed: .retry
         }
     }
 
-    /// Has the queue work when the log has more than `offset`.
+    /// Wakes the queue when the log grows beyond `offset`.
     func watch(above offset: Int64) {
-        guard growth == nil else { return }
-        let owner = Confined(self, to: host.loop)
+        guard growthWatch == nil else { return }
+        let owner = Confined(self, to: engine.loop)
         let grown: @Sendable () -> Void = {
             owner.confinement.post {
-                owner.value.growth = nil
-                owner.value.host.leaders.markDue(owner.value.queue.id)
+                owner.value.growthWatch = nil
+                owner.value.engine.leaders.markDue(owner.value.queue.id)
             }
         }
-        growth = replica.watch(above: Offset(offset), notify: grown)
-        if growth == nil { grown() }
+        growthWatch = replica.watch(above: Offset(offset), notify: grown)
+        if growthWatch == nil { grown() }
     }
 
     // MARK: Reading
 
-    /// The message at `offset`, which is below `end`. There is none at ends of transactions, in aborted ones, and before `start`.
-    func message(at offset: Int64) -> Lookup {
+    /// The message at `offset`, which is below `end`. Transaction markers, aborted records and offsets before `start`
+    /// have none.
+    func message(at offset: Int64) -> MessageLookup {
         guard offset >= start else { return .none }
-        // The consumers of a queue seldom come back to what they have passed.
-        if offset == lastAsked + 1, !isStream,
+        // Evict the chunk just finished, because queue consumers rarely go back.
+        if offset == lastReadOffset + 1, !isStream,
             let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
         {
-            host.leaders.cachedCount -= chunks.remove(at: index).byteCount
+            engine.leaders.cachedBytes -= chunks.remove(at: index).byteCount
         }
-        guard let chunk = chunk(at: offset) else { return .later }
-        lastAsked = offset
+        guard let chunk = chunk(at: offset) else { return .pending }
+        lastReadOffset = offset
         return chunk.record(at: offset).map {
             .found(QueuedMessage(id: offset, message: Message.of($0, in: queue.name), arrival: $0.timestamp))
         } ?? .none
@@ -120,71 +128,78 @@ final class QueueLog {
             return chunks.last
         }
         guard !isReading else { return nil }
-        let (log, range) = (replica.log, Offset(offset)..<Offset(max(end, offset + 1)))
-        let share = isStream ? .max : QueueLog.readsTogether / max(1, host.leaders.cachingCount)
+        let log = replica.log
+        let range = Offset(offset)..<Offset(max(end, offset + 1))
+        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.cachingLogCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
-        if let chunk = try? Chunk(log, range, bytesMax: size, .memoryOnly) { return keep(chunk) }
+        if let chunk = try? Chunk(log, wanted: range, maxBytes: size, wait: .memoryOnly) { return cache(chunk) }
         isReading = true
-        host.context.runOnPool(
-            { Result { try Chunk(log, range, bytesMax: QueueLog.readSizes.upperBound, .mayBlock) } }, then: finishReading)
+        engine.context.runOnPool(
+            { Result { try Chunk(log, wanted: range, maxBytes: QueueLog.readSizes.upperBound, wait: .mayBlock) } },
+            completion: finishReading)
         return nil
     }
 
     private func finishReading(_ result: Result<Chunk, any Error>) {
         var delay = Duration.zero
         switch result {
-        case .success(let chunk): _ = keep(chunk)
+        case .success(let chunk): _ = cache(chunk)
         case .failure(LogReadError.offsetOutOfRange): delay = .milliseconds(10)
-        case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket): delay = LoopContext.bucketDelay
+        case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket):
+            delay = LoopContext.remoteRetryDelay
         case .failure(let error):
             delay = .seconds(5)
-            unreadableSince = unreadableSince ?? host.loop.now
-            host.logger.warning(
-                "share", "cannot read the next messages of an AMQP queue; trying again. A purge passes over them",
-                [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(60))
+            unreadableSince = unreadableSince ?? engine.loop.now
+            engine.logger.warning(
+                "share",
+                message: "cannot read the next messages of an AMQP queue; trying again. A purge passes over them",
+                fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(60))
         }
-        host.after(delay) { [self] in
+        engine.after(delay) { [self] in
             isReading = false
-            host.leaders.markDue(queue.id)
+            engine.leaders.markDue(queue.id)
         }
     }
 
-    private func keep(_ chunk: Chunk) -> Chunk {
+    private func cache(_ chunk: Chunk) -> Chunk {
         unreadableSince = nil
-        let countMax = isStream ? QueueLog.chunksMax.ofStream : QueueLog.chunksMax.ofQueue
-        if chunks.count >= countMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
+        let maxCount = isStream ? QueueLog.maxChunks.ofStream : QueueLog.maxChunks.ofQueue
+        if chunks.count >= maxCount { engine.leaders.cachedBytes -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
-        host.leaders.cachedCount += chunk.byteCount
-        forgetLater()
+        engine.leaders.cachedBytes += chunk.byteCount
+        scheduleEviction()
         return chunk
     }
 
-    private func forgetLater() {
-        guard !isForgetting else { return }
-        (isForgetting, wasUsed) = (true, false)
-        host.leaders.cachingCount += 1
-        host.after(.seconds(1)) { [self] in
-            isForgetting = false
-            host.leaders.cachingCount -= 1
-            if wasUsed { forgetLater() } else { forget() }
+    private func scheduleEviction() {
+        guard !isEvictionScheduled else { return }
+        isEvictionScheduled = true
+        wasUsed = false
+        engine.leaders.cachingLogCount += 1
+        engine.after(.seconds(1)) { [self] in
+            isEvictionScheduled = false
+            engine.leaders.cachingLogCount -= 1
+            if wasUsed { scheduleEviction() } else { evictAll() }
         }
     }
 
-    private func forget() { host.leaders.cachedCount -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount } }
+    private func evictAll() {
+        engine.leaders.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
+    }
 
-    /// The queue has done what it could for now.
-    func rest() { if host.leaders.cachedCount > QueueLog.cachedMax, !isReading { forget() } }
+    /// Drops this log's chunks if the shared cache is over its limit.
+    func trimCache() { if engine.leaders.cachedBytes > QueueLog.maxCachedBytes, !isReading { evictAll() } }
 
     func close() {
-        forget()
-        if let growth = growth.take() { replica.unwatch(growth) }
+        evictAll()
+        if let growthWatch = growthWatch.take() { replica.unwatch(growthWatch) }
     }
 }
 
-/// The records of some batches.
+/// The decoded records of consecutive batches.
 final class Chunk: Sendable {
-    /// What a compressed batch of a Kafka client may become.
-    private static let expandedMax = 256 << 20
+    /// The decompression limit for a batch from a Kafka client.
+    private static let maxExpanded = 256 << 20
 
     private struct NeedsPool: Error {}
 
@@ -193,41 +208,49 @@ final class Chunk: Sendable {
     let records: [Record]
     let byteCount: Int
 
-    /// Reads from the batch with the first offset of `wanted` on.
-    init(_ log: PartitionLog, _ wanted: Range<Offset>, bytesMax: Int, _ wait: DiskAccess) throws {
+    /// Reads starting at the batch that contains the first offset of `wanted`.
+    init(_ log: PartitionLog, wanted: Range<Offset>, maxBytes: Int, wait: DiskAccess) throws {
         let batches = try log.batches(
-            from: wanted.lowerBound, limit: wanted.upperBound, recordsMax: 1000, bytesMax: bytesMax, wait)
+            from: wanted.lowerBound, limit: wanted.upperBound, maxRecords: 1000, maxBytes: maxBytes, wait: wait)
         log.unmapSegment(holding: wanted.lowerBound)
-        guard let first = batches.first?.header, let last = batches.last?.header else { throw LogReadError.offsetOutOfRange }
+        guard let first = batches.first?.header, let last = batches.last?.header else {
+            throw LogReadError.offsetOutOfRange
+        }
         let aborted =
             batches.contains(where: \.header.isTransactional)
             ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: wait == .mayBlock) : []
-        var (records, count, end) = ([Record](), 0, last.nextOffset)
-        for batch in batches where !batch.isVoid(by: aborted) {
-            guard count < bytesMax else {
+        var records: [Record] = []
+        var count = 0
+        var end = last.nextOffset
+        for batch in batches where !batch.isSkipped(by: aborted) {
+            guard count < maxBytes else {
                 end = batch.header.baseOffset
                 break
             }
             let isCompressed = batch.header.compressionId != 0
             guard !isCompressed || wait == .mayBlock else { throw NeedsPool() }
-            var reader = try RecordReader(try batch.read(), expansionLimit: Chunk.expandedMax)
+            var reader = try RecordReader(try batch.read(), expansionLimit: Chunk.maxExpanded)
             while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
             count += reader.expandedCount
         }
         range = min(first.baseOffset, wanted.lowerBound).rawValue..<end.rawValue
-        (self.records, byteCount) = (records, count + records.count * MemoryLayout<Record>.stride)
+        self.records = records
+        byteCount = count + records.count * MemoryLayout<Record>.stride
     }
 
-    /// A batch that a broker has built.
+    /// Decodes a batch that a broker built.
     init(_ batch: RecordBatch) throws {
-        var (reader, records) = (try RecordReader(batch, expansionLimit: batch.bytes.count), [Record]())
+        var reader = try RecordReader(batch, expansionLimit: batch.bytes.count)
+        var records: [Record] = []
         while let record = try reader.next() { records.append(record) }
         range = batch.header.baseOffset.rawValue..<batch.header.nextOffset.rawValue
-        (self.records, byteCount) = (records, batch.bytes.count + records.count * MemoryLayout<Record>.stride)
+        self.records = records
+        byteCount = batch.bytes.count + records.count * MemoryLayout<Record>.stride
     }
 
     func record(at offset: Int64) -> Record? {
-        var (low, high) = (0, records.count)
+        var low = 0
+        var high = records.count
         while low < high, case let middle = (low + high) / 2 {
             if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
         }

@@ -1,4 +1,5 @@
-// Where the leader of a queue has its messages. Each one is ready, or held, or done.
+// The storage interface of a queue leader. Each message is ready, acquired (delivered or being dead-lettered), or
+// finished.
 
 import Basics
 import Bytes
@@ -6,57 +7,56 @@ import Environment
 import Records
 
 /// The result of looking for a message.
-enum Lookup {
+enum MessageLookup {
     case found(QueuedMessage)
     case none
-    /// The store needs time. It has the queue work again when it can say more.
-    case later
+    /// Not available yet. The store wakes the queue when it is.
+    case pending
 }
 
-/// Owner: the loop of the queues.
+/// Owner: the queue loop.
 protocol QueueStore: AnyObject {
-    /// Does what it can to be ready, and returns whether it is. Until then only `append` may be called.
+    /// Starts loading if needed and returns whether the store is ready. Until then only `append` may be called.
     func open() -> Bool
-    /// This broker leads the queue no more, or must load it anew.
+    /// Whether leadership was lost or the store must be reloaded.
     var hasEnded: Bool { get }
-    /// Whether messages may leave: no other broker can lead the queue.
+    /// Whether delivery is safe, because no other broker can be the leader.
     func mayDeliver() -> Bool
     /// Nil for a temporary queue, and while the log is empty.
     var reservation: DeliveryReservation? { get }
     /// When reads of the next message began to fail.
     var unreadableSince: Instant? { get }
     var readyCount: Int { get }
-    /// The sum of their bodies. Nil while it is not known.
+    /// Total body bytes of the ready messages, or nil while unknown.
     func readyByteCount() -> Int?
-    /// Messages that consumers may hold together.
-    var heldMax: Int { get }
+    /// The limit on acquired messages across all consumers.
+    var maxAcquired: Int { get }
     /// The id of the next message that will be ready.
     var end: Int64 { get }
 
-    func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void)
-    /// The ready message that leaves next.
-    func first() -> Lookup
-    /// A message that is held.
-    func held(_ id: Int64) -> Lookup
+    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void)
+    /// The next message to deliver.
+    func first() -> MessageLookup
+    func acquiredMessage(_ id: Int64) -> MessageLookup
     /// Returns false if the message is not ready.
-    func hold(_ mark: MessageMark) -> Bool
-    /// How often a held message was delivered.
+    func acquire(_ ref: MessageRef) -> Bool
+    /// How many times an acquired message has been delivered.
     func deliveryCount(_ id: Int64) -> Int
-    func release(_ marks: [MessageMark], wereSent: Bool)
-    /// Held messages are done, or given up for a reason.
-    func finish(_ ids: [Int64], _ reason: DeadLetter.Reason?)
-    /// All ready messages are done.
+    func release(_ refs: [MessageRef], wereSent: Bool)
+    /// Removes acquired messages. `reason` is set if they are discarded instead of acknowledged.
+    func finish(_ ids: [Int64], reason: DeadLetter.Reason?)
+    /// Removes all ready messages.
     func purge()
-    /// The queue has done what it could for now.
-    func rest()
-    /// `then` learns whether all changes so far outlive this broker.
-    func store(then: @escaping (Bool) -> Void)
+    /// Called when the queue has finished its pending work.
+    func finishIteration()
+    /// Persists all changes so far and reports whether that succeeded.
+    func persist(completion: @escaping (Bool) -> Void)
     func close()
 }
 
-/// Ids of messages: the highest level first, and within one the lowest.
+/// A priority queue of message IDs: highest level first, then lowest ID.
 struct ReadyIndex {
-    /// Binary heaps, none of them empty, by rising levels.
+    /// Nonempty binary heaps in ascending level order.
     private var heaps: [(level: Int, ids: [Int64])] = []
 
     var first: Int64? { heaps.last?.ids[0] }
@@ -73,7 +73,7 @@ struct ReadyIndex {
     }
 
     /// Removes ids from the top of each level until one is ready.
-    mutating func tidy(isReady: (Int64) -> Bool) {
+    mutating func removeStale(isReady: (Int64) -> Bool) {
         for index in heaps.indices {
             while let top = heaps[index].ids.first, !isReady(top) { ReadyIndex.removeTop(&heaps[index].ids) }
         }
@@ -95,7 +95,8 @@ struct ReadyIndex {
 
 /// The records of a batch that a broker has built.
 func records(of batch: ByteSlice) -> [Record] {
-    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, expansionLimit: batch.bytes.count) else {
+    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, expansionLimit: batch.bytes.count)
+    else {
         return []
     }
     var found: [Record] = []
@@ -104,7 +105,9 @@ func records(of batch: ByteSlice) -> [Record] {
 }
 
 extension QueueDefinition {
-    func countAppend(_ batch: ByteSlice, _ verdict: AppendVerdict, at now: Instant) {
-        if case .stored = verdict { traffic(at: now).published.add(Int(RecordBatch(batch)?.header.recordCount ?? 0), at: now) }
+    func countAppend(_ batch: ByteSlice, result: QueueAppendResult, at now: Instant) {
+        if case .stored = result {
+            traffic(at: now).published.add(Int(RecordBatch(batch)?.header.recordCount ?? 0), at: now)
+        }
     }
 }

@@ -1,36 +1,39 @@
-// Lets the acknowledgements of all queues wait for the same moment at which they are stored, so that their states share requests and batches.
+// Flushes the acknowledgements of all queues at the same time, so that their share state writes are batched.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Environment
 
-final class StoreRound {
-    private unowned let host: AmqpHost
+final class AckFlushScheduler {
+    private unowned let engine: AmqpEngine
     private var queues: [WorkQueue] = []
     private var start = Instant.distantFuture
 
-    init(_ host: AmqpHost) { self.host = host }
+    init(_ engine: AmqpEngine) { self.engine = engine }
 
-    /// A round is longer for each of its queues, since a state costs several times what a message does.
-    private var end: Instant { start + .milliseconds(min(max(20, 4 * queues.count), 200)) }
+    /// The delay grows with the number of queues, because a state write costs several times as much as a message.
+    private var deadline: Instant { start + .milliseconds(min(max(20, 4 * queues.count), 200)) }
 
     func add(_ queue: WorkQueue) {
-        guard !exchange(&queue.willStore, with: true) else { return }
+        guard !exchange(&queue.isFlushScheduled, with: true) else { return }
         queues.append(queue)
         guard queues.count == 1 else { return }
-        start = host.loop.now
-        watch()
+        start = engine.loop.now
+        flushWhenDue()
     }
 
-    private func watch() {
-        guard end <= host.loop.now else { return _ = host.after(end - host.loop.now) { [self] in watch() } }
+    private func flushWhenDue() {
+        guard deadline <= engine.loop.now else {
+            _ = engine.after(deadline - engine.loop.now) { [self] in flushWhenDue() }
+            return
+        }
         for queue in exchange(&queues, with: []) where !queue.isClosed {
-            queue.willStore = false
-            queue.storeNow {}
+            queue.isFlushScheduled = false
+            queue.flushNow {}
         }
     }
 
-    /// The node stops.
+    /// Called at shutdown.
     func close() { queues = [] }
 }

@@ -1,6 +1,7 @@
-// A stream at its leader: a log that each consumer reads from its own offset on. Nothing is removed; acknowledgements only make room.
+// The leader of a stream: a log that each consumer reads from its own offset. Acknowledgements only free prefetch
+// capacity; they remove nothing.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import ClusterImage
@@ -15,131 +16,163 @@ import Replication
 import WireProtocol
 
 final class StreamLeader: QueueLeader {
-    /// Offsets that a consumer passes in one turn of the loop.
-    private static let offsetsPerTurn = 1000
+    /// Offsets that a consumer advances per event-loop iteration.
+    private static let offsetsPerIteration = 1000
 
     private static let policyKey = "martlet.amqp.policy"
 
     private let queue: QueueDefinition
     private let log: QueueLog
-    private let host: AmqpHost
-    let guests = Guests()
-    /// Each with the offset that it gets next.
-    private var readers: [(taker: Taker, next: Int64)] = []
+    private let engine: AmqpEngine
+    let attachedBrokers = AttachedBrokers()
+    /// The consumers, each with its next offset.
+    private var readers: [(taker: LeaderConsumer, next: Int64)] = []
     private var isChangingTopic = false
 
-    init(_ queue: QueueDefinition, _ log: QueueLog, _ host: AmqpHost) { (self.queue, self.log, self.host) = (queue, log, host) }
+    init(_ queue: QueueDefinition, log: QueueLog, engine: AmqpEngine) {
+        self.queue = queue
+        self.log = log
+        self.engine = engine
+    }
 
     var hasEnded: Bool { log.hasEnded }
     var consumerCount: Int { readers.count }
 
-    func receive(_ call: QueueCall, from guest: Guest) {
-        func taker(_ id: Int64) -> Taker? { readers.first { $0.taker.guest === guest && $0.taker.terms.id == id }?.taker }
+    func receive(_ call: QueueCall, from broker: AttachedBroker) {
+        func leaderConsumer(_ id: Int64) -> LeaderConsumer? {
+            readers.first { $0.taker.broker === broker && $0.taker.options.id == id }?.taker
+        }
         switch call {
         case .attach(let attachment):
-            forget(guest.node)
-            for terms in attachment.consumers {
-                if case .offset(let next) = terms.start { readers.append((Taker(guest, terms, start: host.node.wallClock), next)) }
+            forget(broker.node)
+            for options in attachment.consumers {
+                if case .offset(let next) = options.start {
+                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), next))
+                }
             }
         case .append(let number, let batch, _):
-            log.append(batch) { [self] verdict in
-                queue.countAppend(batch, verdict, at: host.loop.now)
-                guest.send(.appended(number: number, verdict))
+            log.append(batch) { [self] result in
+                queue.countAppend(batch, result: result, at: engine.loop.now)
+                broker.send(.appended(number: number, result))
             }
         case .dispose: break
-        case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
-        case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
-        case .ask(let number, .consume(let terms)):
-            find(terms.start, for: guest) { [self] start in
-                guard guest.isAttached else { return }
-                let hasRoom = readers.count < QueueLeaders.consumersMax
-                if hasRoom { readers.append((Taker(guest, terms, start: host.node.wallClock), start)) }
-                guest.send(.answer(number: number, Answer(start: start, rejection: hasRoom ? nil : .tooManyConsumers)))
-                host.leaders.markDue(queue.id)
+        case .cancel(let id): readers.removeAll { $0.taker.broker === broker && $0.taker.options.id == id }
+        case .setPrefetch(let id, let prefetch): leaderConsumer(id)?.options.prefetch = prefetch
+        case .request(let number, .consume(let options)):
+            resolveStartOffset(options.start, for: broker) { [self] start in
+                guard broker.isAttached else { return }
+                let hasCapacity = readers.count < QueueLeaders.maxConsumers
+                if hasCapacity {
+                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), start))
+                }
+                broker.send(
+                    .response(
+                        number: number, QueueResponse(start: start, rejection: hasCapacity ? nil : .tooManyConsumers)))
+                engine.leaders.markDue(queue.id)
             }
-        case .ask(let number, _):
-            guest.send(.answer(number: number, Answer(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
+        case .request(let number, _):
+            broker.send(
+                .response(
+                    number: number,
+                    QueueResponse(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
         }
     }
 
-    private func find(_ start: StreamStart, for guest: Guest, then: @escaping (Int64) -> Void) {
+    private func resolveStartOffset(
+        _ start: StreamStart, for broker: AttachedBroker, completion: @escaping (Int64) -> Void
+    ) {
         // A new leader may not know yet how much is committed.
         let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
-        let (records, limit) = (log.replica.log, Offset(end))
+        let records = log.replica.log
+        let limit = Offset(end)
         switch start {
-        case .next: then(end)
-        case .offset(let offset): then(min(max(offset, log.start), end))
+        case .next: completion(end)
+        case .offset(let offset): completion(min(max(offset, log.start), end))
         case .last:
-            host.context.runOnPool {
-                (try? records.batches(from: Offset(end - 1), limit: limit, recordsMax: 1, bytesMax: 1, .mayBlock))?.first?.header
+            engine.context.runOnPool {
+                (try? records.batches(from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, wait: .mayBlock))?
+                    .first?.header
                     .baseOffset
-            } then: {
-                then($0?.rawValue ?? (records.isAtHand(Offset(end - 1)) ? end : end - 1))
+            } completion: {
+                completion($0?.rawValue ?? (records.isLocallyAvailable(Offset(end - 1)) ? end : end - 1))
             }
         case .time(let time):
-            host.context.findOffset(at: time, in: log.replica, limit: limit, while: { !self.hasEnded && guest.isAttached }) {
-                then((try? $0.get())?.rawValue ?? end)
+            engine.context.findOffset(
+                at: time, in: log.replica, limit: limit, while: { !self.hasEnded && broker.isAttached }
+            ) {
+                completion((try? $0.get())?.rawValue ?? end)
             }
         }
     }
 
-    func forget(_ node: NodeId) { readers.removeAll { $0.taker.guest.node == node } }
+    func forget(_ node: NodeId) { readers.removeAll { $0.taker.broker.node == node } }
 
-    func markPresent(_ node: NodeId, in epoch: LeaderEpoch) {}
+    func markReattached(_ node: NodeId, in epoch: LeaderEpoch) {}
 
-    /// Gives the topic the retention that a policy asks for, and that of the arguments again when no policy does any more.
-    private func followPolicy() {
-        guard !isChangingTopic, let topic = host.context.view.image.topics[queue.id]?.name else { return }
-        let (own, declared) = (queue.settings, queue.declared)
-        let mark = own.ageMax == declared.ageMax && own.bytesMax == declared.bytesMax ? nil : "\(own.ageMax ?? -1) \(own.bytesMax)"
-        guard host.context.view.image.configuration(.topic, topic)[StreamLeader.policyKey] != mark else { return }
+    /// Sets the topic's retention from the policy, and restores the declared retention when no policy applies.
+    private func applyRetentionPolicy() {
+        guard !isChangingTopic, let topic = engine.context.view.image.topics[queue.id]?.name else { return }
+        let effective = queue.settings
+        let declared = queue.declared
+        let policyMarker =
+            effective.maxAge == declared.maxAge && effective.maxBytes == declared.maxBytes
+            ? nil : "\(effective.maxAge ?? -1) \(effective.maxBytes)"
+        guard engine.context.view.image.configuration(.topic, name: topic)[StreamLeader.policyKey] != policyMarker
+        else { return }
         let values = [
-            (StreamLeader.policyKey, mark), ("retention.ms", "\(own.ageMax ?? -1)"),
-            ("retention.bytes", "\(own.bytesMax < .max ? own.bytesMax : -1)"),
+            (StreamLeader.policyKey, policyMarker), ("retention.ms", "\(effective.maxAge ?? -1)"),
+            ("retention.bytes", "\(effective.maxBytes < .max ? effective.maxBytes : -1)"),
         ]
         let request = IncrementalAlterConfigsRequest { request in
-            request.resources = [.init { ($0.resourceType, $0.resourceName) = (ConfigurationResource.Kind.topic.rawValue, topic) }]
+            request.resources = [
+                .init {
+                    $0.resourceType = ConfigurationResource.Kind.topic.rawValue
+                    $0.resourceName = topic
+                }
+            ]
             request.resources[0].configs = values.map { key, value in
                 .init {
-                    ($0.name, $0.value, $0.configOperation) = (
-                        key, value, (value == nil ? ConfigurationChange.Operation.delete : .set).rawValue
-                    )
+                    $0.name = key
+                    $0.value = value
+                    $0.configOperation = (value == nil ? ConfigurationChange.Operation.delete : .set).rawValue
                 }
             }
         }
         isChangingTopic = true
-        host.node.sendToController(request, timeout: .seconds(30), on: host.loop) { [self] _ in
-            host.after(.seconds(1)) { [self] in
+        engine.node.sendToController(request, timeout: .seconds(30), on: engine.loop) { [self] _ in
+            engine.after(.seconds(1)) { [self] in
                 isChangingTopic = false
-                host.leaders.markDue(queue.id)
+                engine.leaders.markDue(queue.id)
             }
         }
     }
 
-    func work() {
-        followPolicy()
+    func process() {
+        applyRetentionPolicy()
         guard !readers.isEmpty else { return }
         log.watch(above: log.replica.highWatermark.rawValue)
         let end = log.end
-        for index in readers.indices { readers[index].next = serve(readers[index].taker, from: readers[index].next, upTo: end) }
-        log.rest()
+        for index in readers.indices {
+            readers[index].next = serve(readers[index].taker, from: readers[index].next, upTo: end)
+        }
+        log.trimCache()
     }
 
     /// Returns the offset that the consumer gets next.
-    private func serve(_ taker: Taker, from first: Int64, upTo end: Int64) -> Int64 {
+    private func serve(_ leaderConsumer: LeaderConsumer, from first: Int64, upTo end: Int64) -> Int64 {
         var next = max(first, log.start)
-        for _ in 0..<StreamLeader.offsetsPerTurn {
-            guard next < end, host.leaders.hasRoom(taker, in: queue.id) else { return next }
+        for _ in 0..<StreamLeader.offsetsPerIteration {
+            guard next < end, engine.leaders.hasCapacity(leaderConsumer, in: queue.id) else { return next }
             switch log.message(at: next) {
-            case .later: return next
+            case .pending: return next
             case .none: break
             case .found(let entry):
-                queue.traffic(at: host.loop.now).delivered.add(1, at: host.loop.now)
-                host.leaders.deliver(entry, to: taker)
+                queue.traffic(at: engine.loop.now).delivered.add(1, at: engine.loop.now)
+                engine.leaders.deliver(entry, to: leaderConsumer)
             }
             next += 1
         }
-        host.leaders.markDue(queue.id)
+        engine.leaders.markDue(queue.id)
         return next
     }
 

@@ -1,103 +1,127 @@
-// Messages that a queue has given up. Each stays held until its dead letter is stored, so that a new leader finds it again.
+// Dead-lettering. A message stays acquired until its dead letter is stored, so that a new leader finds it again after a
+// failover.
 
 import Basics
 import Environment
 import Metadata
 
-/// A held message that waits for its dead letter.
-struct Burial {
+/// An acquired message that is waiting to be dead-lettered.
+struct PendingDeadLetter {
     let id: Int64
     let reason: DeadLetter.Reason
-    /// The queues that have the letter, or had its chance; nil before the first attempt.
-    var served: Set<Uuid>?
+    /// The destinations that need no retry. Nil before the first attempt.
+    var completedTargets: Set<Uuid>?
 }
 
 extension WorkQueue {
-    /// The weight of the dead letters that are under way.
-    static let buryingMax = 1 << 20
-    /// The pause before dead letters that are not stored are sent again. It grows with their number.
-    private static let repeatDelay = (least: Duration.seconds(1), forEach: Duration.milliseconds(2))
+    /// The limit on dead-letter bytes in flight.
+    static let maxDeadLetterBytes = 1 << 20
+    /// The backoff before failed dead letters are retried. It grows with their number.
+    private static let retryDelay = (least: Duration.seconds(1), forEach: Duration.milliseconds(2))
 
-    var burialCount: Int { burials.count + keptBurials.count }
+    var pendingDeadLetterCount: Int { pendingDeadLetters.count + failedDeadLetters.count }
 
-    /// Gives up held messages. They are done when their dead letters are stored.
-    func giveUp(_ ids: [Int64], _ reason: DeadLetter.Reason) {
+    /// Discards acquired messages, dead-lettering them first if the queue has a dead-letter exchange.
+    func discard(_ ids: [Int64], reason: DeadLetter.Reason) {
         guard !ids.isEmpty else { return }
-        traffic.finished.add(ids.count, at: host.loop.now)
-        guard settings.deadLetterExchange == nil else { return burials += ids.map { Burial(id: $0, reason: reason) } }
-        store.finish(ids, reason)
-        storeSoon(0)
-    }
-
-    func bury() {
-        defer { burials.forgetRemoved() }
-        for _ in 0..<WorkQueue.messagesPerTurn {
-            guard buryingWeight < WorkQueue.buryingMax, let burial = burials.first else { return }
-            switch store.held(burial.id) {
-            case .later: return
-            case .none: finishBurial(burial.id)
-            case .found(let entry): send(entry.message, burial)
-            }
-            burials.removeFirst()
+        traffic.finished.add(ids.count, at: engine.loop.now)
+        guard settings.deadLetterExchange == nil else {
+            pendingDeadLetters += ids.map { PendingDeadLetter(id: $0, reason: reason) }
+            return
         }
-        host.leaders.markDue(queue.id)
+        store.finish(ids, reason: reason)
+        scheduleFlush(0)
     }
 
-    private func send(_ message: Message, _ given: Burial) {
-        guard host.hasSession else { return keep(given, after: .failed) }
-        var burial = given
-        if burial.served == nil { host.countDeath(in: queue, burial.reason) }
-        guard let (letter, route) = host.deadLetter(of: message, in: queue, burial.reason) else { return finishBurial(burial.id) }
-        let (served, weight, mustArrive) = (burial.served ?? [], message.weight, settings.keepsDeadLetters)
-        let parts = route.parts.filter { !served.contains($0.id) }
-        var (remaining, worst) = (parts.count + 1, route.isEmpty && served.isEmpty ? Fate.rejected : .stored)
-        (burial.served, buryingWeight) = (served, buryingWeight + weight)
+    func publishDeadLetters() {
+        defer { pendingDeadLetters.forgetRemoved() }
+        for _ in 0..<WorkQueue.messagesPerIteration {
+            guard deadLetterBytesInFlight < WorkQueue.maxDeadLetterBytes, let pending = pendingDeadLetters.first else {
+                return
+            }
+            switch store.acquiredMessage(pending.id) {
+            case .pending: return
+            case .none: finishDeadLetter(pending.id)
+            case .found(let entry): send(entry.message, given: pending)
+            }
+            pendingDeadLetters.removeFirst()
+        }
+        engine.leaders.markDue(queue.id)
+    }
+
+    private func send(_ message: Message, given: PendingDeadLetter) {
+        guard engine.hasSession else { return scheduleRetry(given, after: .failed) }
+        var pending = given
+        if pending.completedTargets == nil { engine.countDeadLetter(in: queue, reason: pending.reason) }
+        guard let (deadLetter, route) = engine.deadLetter(of: message, in: queue, reason: pending.reason) else {
+            return finishDeadLetter(pending.id)
+        }
+        let completedTargets = pending.completedTargets ?? []
+        let memoryBytes = message.memoryBytes
+        let mustArrive = settings.retriesDeadLetters
+        let parts = route.parts.filter { !completedTargets.contains($0.id) }
+        var remaining = parts.count + 1
+        var worst = route.isEmpty && completedTargets.isEmpty ? PublishOutcome.rejected : .stored
+        pending.completedTargets = completedTargets
+        deadLetterBytesInFlight += memoryBytes
         let finish = { [self] in
             remaining -= 1
             guard remaining == 0, !isClosed else { return }
-            buryingWeight -= weight
-            if worst == .stored || worst == .rejected && !mustArrive { finishBurial(burial.id) } else { keep(burial, after: worst) }
-            host.leaders.markDue(queue.id)
+            deadLetterBytesInFlight -= memoryBytes
+            if worst == .stored || worst == .rejected && !mustArrive {
+                finishDeadLetter(pending.id)
+            } else {
+                scheduleRetry(pending, after: worst)
+            }
+            engine.leaders.markDue(queue.id)
         }
         for part in parts {
-            host.publish(letter, by: part.route) { fate in
-                if fate == .stored || fate == .rejected && !mustArrive { burial.served?.insert(part.id) }
-                worst = max(worst, fate)
+            engine.publish(deadLetter, by: part.route) { outcome in
+                if outcome == .stored || outcome == .rejected && !mustArrive {
+                    pending.completedTargets?.insert(part.id)
+                }
+                worst = max(worst, outcome)
                 finish()
             }
         }
         finish()
     }
 
-    private func keep(_ burial: Burial, after fate: Fate) {
-        if fate == .rejected {
-            // That may take for ever, and the rejecting channel must not wait for it.
-            forgetRejection(of: burial.id)
-            host.logger.warning(
+    private func scheduleRetry(_ pending: PendingDeadLetter, after outcome: PublishOutcome) {
+        if outcome == .rejected {
+            // Retries may continue indefinitely, so the rejecting channel must not wait for them.
+            forgetRejection(of: pending.id)
+            engine.logger.warning(
                 "share",
-                "dead letters of an at-least-once queue wait: bind a queue to its dead letter exchange, or make room there",
-                [("queue", "\(queue.name)")], atMostEvery: .seconds(60))
+                message:
+                    "dead letters of an at-least-once queue wait: bind a queue to its dead letter exchange, or make room there",
+                fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(60))
         }
-        burialsFailingSince = burialsFailingSince ?? host.loop.now
-        keptBurials.append(burial)
-        if !exchange(&willRepeatBurials, with: true) { after(WorkQueue.repeatDelay.least) { $0.repeatBurials() } }
+        deadLettersFailingSince = deadLettersFailingSince ?? engine.loop.now
+        failedDeadLetters.append(pending)
+        if !exchange(&isDeadLetterRetryScheduled, with: true) {
+            after(WorkQueue.retryDelay.least) { $0.retryDeadLetters() }
+        }
     }
 
-    private func repeatBurials() {
-        let due = exchange(&keptBurials, with: [])
-        guard !due.isEmpty else { return willRepeatBurials = false }
-        burials += due
-        after(WorkQueue.repeatDelay.least + WorkQueue.repeatDelay.forEach * due.count) { $0.repeatBurials() }
+    private func retryDeadLetters() {
+        let due = exchange(&failedDeadLetters, with: [])
+        guard !due.isEmpty else {
+            isDeadLetterRetryScheduled = false
+            return
+        }
+        pendingDeadLetters += due
+        after(WorkQueue.retryDelay.least + WorkQueue.retryDelay.forEach * due.count) { $0.retryDeadLetters() }
     }
 
-    private func finishBurial(_ id: Int64) {
-        if keptBurials.isEmpty { burialsFailingSince = nil }
-        store.finish([id], nil)
+    private func finishDeadLetter(_ id: Int64) {
+        if failedDeadLetters.isEmpty { deadLettersFailingSince = nil }
+        store.finish([id], reason: nil)
         forgetRejection(of: id)
-        storeSoon(0)
+        scheduleFlush(0)
     }
 
     private func forgetRejection(of id: Int64) {
-        for guest in guests.all where guest.rejections.removeValue(forKey: id) != nil { storeSoon(0) }
+        for broker in attachedBrokers.all where broker.rejections.removeValue(forKey: id) != nil { scheduleFlush(0) }
     }
 }

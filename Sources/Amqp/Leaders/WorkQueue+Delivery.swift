@@ -1,123 +1,137 @@
-// Which consumer gets which message, and which messages expire or have no room. Only ready messages count for the length, and only the first
-// of them is looked at for its expiry.
+// Dispatches messages to consumers and enforces TTLs and length limits. Only ready messages count toward the length,
+// and only the head is checked for expiry.
 
 import Basics
 import Environment
 import Metadata
 
 extension WorkQueue {
-    /// Messages that leave the queue in one turn of the loop, and that wait for their dead letters.
-    static let messagesPerTurn = 1000
-    /// The time that a consumer is given for a message that has expired while it was stored.
-    static let storingMilliseconds: Int64 = 1000
+    /// Limits both the messages handled per event-loop iteration and the dead-letter backlog.
+    static let messagesPerIteration = 1000
+    /// How long a waiting consumer may still get a message that expired while it was being written.
+    static let writeGraceMilliseconds: Int64 = 1000
 
-    /// Gives the consumers what they have room for, and keeps the rest within the limits.
+    /// Delivers to consumers with capacity, then applies the limits to the remaining messages.
     func dispatch() {
         isAwaitingReservation = false
-        for _ in 0..<WorkQueue.messagesPerTurn {
-            let index = mayHoldMore ? nextTaker() : nil
-            switch head(awaitedBy: index.map { takers[$0] }) {
-            case .later: return
-            case .none: return offeredEnd = store.end
+        for _ in 0..<WorkQueue.messagesPerIteration {
+            let index = canAcquireMore ? nextConsumerIndex() : nil
+            switch head(awaitedBy: index.map { consumers[$0] }) {
+            case .pending: return
+            case .none:
+                offeredEnd = store.end
+                return
             case .found(let entry):
                 guard let index, store.mayDeliver() else {
                     offeredEnd = store.end
-                    guard !(isTooLong && drop(entry, .length)) else { continue }
-                    return watchExpiry(of: entry)
+                    guard !(isTooLong && drop(entry, reason: .length)) else { continue }
+                    return scheduleExpiry(of: entry)
                 }
-                let taker = takers[index]
+                let leaderConsumer = consumers[index]
                 isAwaitingReservation = !isReserved(entry)
-                guard !isAwaitingReservation, hold(entry, by: taker.guest.node, taker) else { return }
-                host.leaders.deliver(entry, to: taker)
-                // It goes behind the others of its priority.
-                if takers.count > 1, !settings.hasOneActiveConsumer { add(takers.remove(at: index)) }
+                guard !isAwaitingReservation,
+                    acquire(entry, by: leaderConsumer.broker.node, leaderConsumer: leaderConsumer)
+                else { return }
+                engine.leaders.deliver(entry, to: leaderConsumer)
+                // Round-robin within the consumer's priority.
+                if consumers.count > 1, !settings.hasSingleActiveConsumer { add(consumers.remove(at: index)) }
             }
         }
-        host.leaders.markDue(queue.id)
+        engine.leaders.markDue(queue.id)
     }
 
-    /// Whether the next leader would mark the message as redelivered. If not, the queue works again when that has changed.
+    /// Whether the next leader would mark the message as redelivered. If not, the queue is woken once it would.
     func isReserved(_ entry: QueuedMessage) -> Bool {
         guard let reservation = store.reservation else { return true }
-        return !isHandingOver && reservation.covers(entry.id, level: settings.level(of: entry.mark.priority))
+        return !isHandingOver && reservation.covers(entry.id, level: settings.level(of: entry.ref.priority))
     }
 
-    var mayHoldMore: Bool { holds.count + burialCount < store.heldMax }
+    var canAcquireMore: Bool { unacked.count + pendingDeadLetterCount < store.maxAcquired }
 
-    /// The consumers that may get messages. The one active consumer of a quorum queue waits for the one that its priority has displaced.
-    var activeTakers: ArraySlice<Taker> {
-        guard settings.hasOneActiveConsumer else { return takers[...] }
-        return settings.kind == .quorum && takers.dropFirst().contains { $0.heldCount > 0 } ? [] : takers.prefix(1)
+    /// The consumers eligible for deliveries. A quorum queue's single active consumer waits until the consumer it
+    /// displaced has no unacked messages.
+    var activeConsumers: ArraySlice<LeaderConsumer> {
+        guard settings.hasSingleActiveConsumer else { return consumers[...] }
+        return settings.kind == .quorum && consumers.dropFirst().contains { $0.unackedCount > 0 }
+            ? [] : consumers.prefix(1)
     }
 
-    private func nextTaker() -> Int? { activeTakers.firstIndex { host.leaders.hasRoom($0, in: queue.id) } }
+    private func nextConsumerIndex() -> Int? {
+        activeConsumers.firstIndex { engine.leaders.hasCapacity($0, in: queue.id) }
+    }
 
-    func hold(_ entry: QueuedMessage, by node: NodeId, _ taker: Taker?) -> Bool {
-        let mark = entry.mark
-        guard store.hold(mark) else { return false }
-        let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0), forKey: entry.id)
-        precondition(former == nil, "a message is held by one broker at a time")
-        store.reservation?.recordDelivery(mark.id, level: settings.level(of: mark.priority))
-        traffic.delivered.add(1, at: host.loop.now)
-        if entry.isRedelivered { traffic.redelivered.add(1, at: host.loop.now) }
+    func acquire(_ entry: QueuedMessage, by node: NodeId, leaderConsumer: LeaderConsumer?) -> Bool {
+        let ref = entry.ref
+        guard store.acquire(ref) else { return false }
+        let previous = unacked.updateValue(
+            UnackedMessage(ref: ref, node: node, consumer: leaderConsumer?.options.id ?? 0), forKey: entry.id)
+        precondition(previous == nil, "a message is held by one broker at a time")
+        store.reservation?.recordDelivery(ref.id, level: settings.level(of: ref.priority))
+        traffic.delivered.add(1, at: engine.loop.now)
+        if entry.isRedelivered { traffic.redelivered.add(1, at: engine.loop.now) }
         return true
     }
 
     // MARK: Expiry and length
 
     func expiry(of entry: QueuedMessage) -> Timestamp? {
-        // The record of any other message says what the policy was when it came.
-        let ofPolicy = entry.message.source == .kafka ? settings.policyTimeToLive : nil
-        let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max, ofPolicy ?? .max)
+        // Messages published over AMQP already carry the policy TTL from their time of arrival.
+        let policyTtl = entry.message.source == .kafka ? settings.policyTimeToLive : nil
+        let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max, policyTtl ?? .max)
         guard lifetime < .max, entry.arrival.milliseconds >= 0 else { return nil }
-        return Timestamp(milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
+        return Timestamp(
+            milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
     }
 
-    /// The first ready message that has not expired. `taker` has room for it.
-    func head(awaitedBy taker: Taker? = nil) -> Lookup {
-        for _ in 0..<WorkQueue.messagesPerTurn {
+    /// Returns the first ready message, dropping expired ones. `leaderConsumer` is the consumer that would receive it.
+    func head(awaitedBy leaderConsumer: LeaderConsumer? = nil) -> MessageLookup {
+        for _ in 0..<WorkQueue.messagesPerIteration {
             let first = store.first()
-            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= host.node.wallClock else {
+            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= engine.node.wallClock else {
                 return first
             }
-            if let taker, entry.id >= offeredEnd, !entry.isRedelivered, expiry == entry.arrival || hasWaited(taker, for: entry) {
+            if let leaderConsumer, entry.id >= offeredEnd, !entry.isRedelivered,
+                expiry == entry.arrival || hasWaited(leaderConsumer, for: entry)
+            {
                 return first
             }
-            guard drop(entry, .expired) else { return .later }
+            guard drop(entry, reason: .expired) else { return .pending }
         }
-        host.leaders.markDue(queue.id)
-        return .later
+        engine.leaders.markDue(queue.id)
+        return .pending
     }
 
     /// A message does not expire for a consumer that has waited while it was written and replicated.
-    private func hasWaited(_ taker: Taker, for entry: QueuedMessage) -> Bool {
-        taker.start <= entry.arrival
-            && host.node.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.storingMilliseconds
+    private func hasWaited(_ leaderConsumer: LeaderConsumer, for entry: QueuedMessage) -> Bool {
+        leaderConsumer.start <= entry.arrival
+            && engine.node.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.writeGraceMilliseconds
     }
 
-    private func watchExpiry(of entry: QueuedMessage) {
+    private func scheduleExpiry(of entry: QueuedMessage) {
         guard let time = expiry(of: entry), expiryTimer.map({ time < $0.time }) ?? true else { return }
-        if let expiryTimer { host.loop.cancel(expiryTimer.token) }
-        // The wall clock may be set meanwhile.
-        let delay = min(max(time.milliseconds - host.node.wallClock.milliseconds, 1), 60_000)
-        let token = host.loop.schedule(at: host.loop.now + .milliseconds(delay)) { [self] in
+        if let expiryTimer { engine.loop.cancel(expiryTimer.token) }
+        // Cap the delay, because the wall clock may jump.
+        let delay = min(max(time.milliseconds - engine.node.wallClock.milliseconds, 1), 60_000)
+        let token = engine.loop.schedule(at: engine.loop.now + .milliseconds(delay)) { [self] in
             expiryTimer = nil
-            host.leaders.markDue(queue.id)
+            engine.leaders.markDue(queue.id)
         }
         expiryTimer = (token, time)
     }
 
-    /// Whether the message that leaves next must make room, whatever its priority.
+    /// Whether drop-head must discard the next message, regardless of its priority.
     private var isTooLong: Bool {
         settings.overflow == .dropHead
-            && (store.readyCount > settings.countMax || settings.bytesMax < .max && store.readyByteCount() ?? 0 > settings.bytesMax)
+            && (store.readyCount > settings.maxLength
+                || settings.maxBytes < .max && store.readyByteCount() ?? 0 > settings.maxBytes)
     }
 
-    /// Gives up a ready message, unless too many wait for their dead letters.
-    private func drop(_ entry: QueuedMessage, _ reason: DeadLetter.Reason) -> Bool {
-        guard burials.count < WorkQueue.messagesPerTurn, burialCount < store.heldMax, store.mayDeliver(), store.hold(entry.mark)
+    /// Discards a ready message, unless the dead-letter backlog is full.
+    private func drop(_ entry: QueuedMessage, reason: DeadLetter.Reason) -> Bool {
+        guard pendingDeadLetters.count < WorkQueue.messagesPerIteration, pendingDeadLetterCount < store.maxAcquired,
+            store.mayDeliver(), store.acquire(entry.ref)
         else { return false }
-        giveUp([entry.id], reason)
+        discard([entry.id], reason: reason)
         return true
     }
 }

@@ -1,4 +1,5 @@
-// The calls that wait for their turn: questions of channels, and batches for a queue that rejects what it has no room for.
+// Calls that a queue leader handles in order and may have to defer: channel requests such as get, consume and purge,
+// and appends to a reject-publish queue.
 
 import Basics
 import Bytes
@@ -7,78 +8,89 @@ import Metadata
 import Records
 
 extension WorkQueue {
-    func answerRequests() {
-        while let (call, guest) = requests.first, !guest.isAttached || handle(call, of: guest) { requests.removeFirst() }
+    func processRequests() {
+        while let (call, broker) = requests.first, !broker.isAttached || handle(call, of: broker) {
+            requests.removeFirst()
+        }
         requests.forgetRemoved()
     }
 
     /// Returns false if the call must wait.
-    private func handle(_ call: QueueCall, of guest: Guest) -> Bool {
+    private func handle(_ call: QueueCall, of broker: AttachedBroker) -> Bool {
         switch call {
-        case .append(let number, let batch, _): return admit(batch, number, from: guest)
-        case .ask(let number, let question):
-            let respond = { [weak self, weak guest] (answer: Answer) in
-                var answer = answer
-                answer.consumerCount = self?.takers.count ?? 0
-                guest?.send(.answer(number: number, answer))
+        case .append(let number, let batch, _): return admit(batch, number: number, from: broker)
+        case .request(let number, let request):
+            let respond = { [weak self, weak broker] (response: QueueResponse) in
+                var response = response
+                response.consumerCount = self?.consumers.count ?? 0
+                broker?.send(.response(number: number, response))
             }
-            return answer(question, of: guest, respond)
+            return handleRequest(request, of: broker, respond: respond)
         default: preconditionFailure("changes have their own list")
         }
     }
 
-    private func answer(_ question: Question, of guest: Guest, _ respond: @escaping (Answer) -> Void) -> Bool {
-        switch question {
-        case .flush where guest.disposedCount > guest.storedCount:
-            guest.flushes.append((guest.disposedCount, { respond(Answer()) }))
-            storeNow {}
-        case .sync, .flush: respond(Answer())
+    private func handleRequest(
+        _ request: QueueRequest, of broker: AttachedBroker, respond: @escaping (QueueResponse) -> Void
+    ) -> Bool {
+        switch request {
+        case .flush where broker.disposedCount > broker.storedCount:
+            broker.flushes.append((broker.disposedCount, { respond(QueueResponse()) }))
+            flushNow {}
+        case .sync, .flush: respond(QueueResponse())
         case .count:
-            // What has expired or has no room does not count, nor what consumers take at once.
+            // Dispatch first, so that the count excludes expired, overflowing and immediately deliverable messages.
             dispatch()
             guard !isAwaitingReservation else { return false }
             markUsed()
-            respond(Answer(readyCount: store.readyCount))
+            respond(QueueResponse(readyCount: store.readyCount))
         case .purge:
             let count = store.readyCount
             store.purge()
-            storeNow { respond(Answer(readyCount: count)) }
-        case .consume(let terms):
-            // Clients expect the ready messages directly behind consume-ok.
+            flushNow { respond(QueueResponse(readyCount: count)) }
+        case .consume(let options):
+            // Clients expect ready messages immediately after consume-ok.
             if case .found(let entry) = store.first(), !isReserved(entry) { return false }
-            respond(subscribe(terms, of: guest))
+            respond(subscribe(options, of: broker))
         case .get:
             dispatch()
             guard store.mayDeliver() else { return false }
             var found: QueuedMessage?
-            switch mayHoldMore ? head() : .none {
-            case .later: return false
+            switch canAcquireMore ? head() : .none {
+            case .pending: return false
             case .none: break
             case .found(let entry):
                 guard isReserved(entry) else { return false }
-                found = hold(entry, by: guest.node, nil) ? entry : nil
+                found = acquire(entry, by: broker.node, leaderConsumer: nil) ? entry : nil
             }
-            // What has expired behind it does not count.
+            // Drop expired messages at the new head, so that the count excludes them.
             if found != nil { _ = head() }
             markUsed()
-            respond(Answer(readyCount: store.readyCount, entry: found))
+            respond(QueueResponse(readyCount: store.readyCount, entry: found))
         }
         return true
     }
 
     // MARK: Batches
 
-    /// Appends a batch if the queue has room for all of it. Returns false while the length is not known.
-    private func admit(_ batch: ByteSlice, _ number: Int64, from guest: Guest) -> Bool {
+    /// Appends a batch if all of it fits the queue's limits. Returns false while the length is unknown.
+    private func admit(_ batch: ByteSlice, number: Int64, from broker: AttachedBroker) -> Bool {
         dispatch()
-        guard !isAwaitingReservation, let readyBytes = settings.bytesMax < .max ? store.readyByteCount() : 0 else { return false }
-        // The messages that consumers wait for do not count, whatever the limits are: `count` is below 0 while there are such.
-        var count = store.readyCount + appending.count - awaitedCount + (settings.keepsDeadLetters ? burialCount : 0)
+        guard !isAwaitingReservation, let readyBytes = settings.maxBytes < .max ? store.readyByteCount() : 0 else {
+            return false
+        }
+        // Messages that consumers can take immediately bypass the limits. `count` is negative while such capacity
+        // remains.
+        var count =
+            store.readyCount + appending.count - consumerCapacity
+            + (settings.retriesDeadLetters ? pendingDeadLetterCount : 0)
         var bytes = count > 0 ? readyBytes + appending.bytes : 0
-        var (fitting, fittingBytes, rejected) = ([Int](), 0, [Record]())
+        var fitting: [Int] = []
+        var fittingBytes = 0
+        var rejected: [Record] = []
         for (index, record) in records(of: batch).enumerated() {
             let size = record.value?.count ?? 0
-            guard count < 0 || count < settings.countMax && size <= settings.bytesMax - bytes else {
+            guard count < 0 || count < settings.maxLength && size <= settings.maxBytes - bytes else {
                 rejected.append(record)
                 continue
             }
@@ -86,52 +98,59 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
-            reject(rejected) { guest.send(.appended(number: number, .full(fitting: fitting))) }
+            reject(rejected) { broker.send(.appended(number: number, .full(fitting: fitting))) }
             return true
         }
-        append(batch, number, weighing: (fitting.count, fittingBytes), isRepeated: false, from: guest)
+        append(batch, number: number, reserving: (fitting.count, fittingBytes), isRepeated: false, from: broker)
         return true
     }
 
-    /// The further messages that the consumers take at once.
-    private var awaitedCount: Int {
+    /// How many more messages the consumers could take immediately.
+    private var consumerCapacity: Int {
         guard store.readyCount == 0 else { return 0 }
-        let most = min(WorkQueue.messagesPerTurn, max(0, store.heldMax - holds.count - burialCount))
-        let rooms = activeTakers.lazy.filter { self.host.leaders.hasRoom($0, in: self.queue.id) }
-        return min(most, rooms.reduce(0) { $0 + ($1.terms.prefetch == 0 ? most : $1.terms.prefetch - $1.heldCount) })
+        let maximum = min(
+            WorkQueue.messagesPerIteration, max(0, store.maxAcquired - unacked.count - pendingDeadLetterCount))
+        let available = activeConsumers.lazy.filter { self.engine.leaders.hasCapacity($0, in: self.queue.id) }
+        return min(
+            maximum,
+            available.reduce(0) { $0 + ($1.options.prefetch == 0 ? maximum : $1.options.prefetch - $1.unackedCount) })
     }
 
-    /// While many dead letters are under way, `then` waits for these, so that publishers cannot outrun them.
-    private func reject(_ records: [Record], then: @escaping () -> Void) {
-        guard settings.overflow == .rejectAndBury else { return then() }
-        let mustWait = buryingWeight >= WorkQueue.buryingMax
+    /// Dead-letters rejected records for reject-publish-dlx. If too many dead letters are in flight, the callback waits
+    /// for these, to apply backpressure.
+    private func reject(_ records: [Record], completion: @escaping () -> Void) {
+        guard settings.overflow == .rejectPublishDLX else { return completion() }
+        let mustWait = deadLetterBytesInFlight >= WorkQueue.maxDeadLetterBytes
         var remaining = records.count
         for message in records.map({ Message.of($0, in: queue.name) }) {
-            buryingWeight += message.weight
-            if settings.deadLetterExchange != nil { host.countDeath(in: queue, .length) }
-            let (letter, route) = host.deadLetter(of: message, in: queue, .length) ?? (message, Route(queues: []))
-            host.publish(letter, by: route) { [self] _ in
-                (remaining, buryingWeight) = (remaining - 1, buryingWeight - message.weight)
-                if remaining == 0, mustWait { then() }
-                host.leaders.markDue(queue.id)
+            deadLetterBytesInFlight += message.memoryBytes
+            if settings.deadLetterExchange != nil { engine.countDeadLetter(in: queue, reason: .length) }
+            let (deadLetter, route) =
+                engine.deadLetter(of: message, in: queue, reason: .length) ?? (message, Route(queues: []))
+            engine.publish(deadLetter, by: route) { [self] _ in
+                remaining -= 1
+                deadLetterBytesInFlight -= message.memoryBytes
+                if remaining == 0, mustWait { completion() }
+                engine.leaders.markDue(queue.id)
             }
         }
-        if !mustWait { then() }
+        if !mustWait { completion() }
     }
 
     func append(
-        _ batch: ByteSlice, _ number: Int64, weighing: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool, from guest: Guest
+        _ batch: ByteSlice, number: Int64, reserving: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool,
+        from broker: AttachedBroker
     ) {
-        if isRepeated, lastBatches[guest.node] == number { return guest.send(.appended(number: number, .stored)) }
-        appending = (appending.count + weighing.count, appending.bytes + weighing.bytes)
+        if isRepeated, lastBatches[broker.node] == number { return broker.send(.appended(number: number, .stored)) }
+        appending = (appending.count + reserving.count, appending.bytes + reserving.bytes)
         appendsInFlight += 1
-        store.append(batch) { [self] verdict in
+        store.append(batch) { [self] result in
             appendsInFlight -= 1
-            appending = (appending.count - weighing.count, appending.bytes - weighing.bytes)
-            if case .stored = verdict, queue.home != nil { lastBatches[guest.node] = number }
-            queue.countAppend(batch, verdict, at: host.loop.now)
-            guest.send(.appended(number: number, verdict))
-            host.leaders.markDue(queue.id)
+            appending = (appending.count - reserving.count, appending.bytes - reserving.bytes)
+            if case .stored = result, queue.home != nil { lastBatches[broker.node] = number }
+            queue.countAppend(batch, result: result, at: engine.loop.now)
+            broker.send(.appended(number: number, result))
+            engine.leaders.markDue(queue.id)
         }
     }
 }

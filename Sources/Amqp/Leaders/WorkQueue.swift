@@ -1,10 +1,16 @@
-// A classic or quorum queue at its leader: who holds which message, and what brokers say of them. `WorkQueue+Delivery` hands messages out and
-// keeps the limits; `WorkQueue+Questions` takes what may have to wait; `WorkQueue+Burials` sends dead letters.
+// The leader of a classic or quorum queue. It tracks consumers and unacked messages, and applies dispositions (acks,
+// rejects and requeues) from the attached brokers. Extensions implement dispatch, requests and dead-lettering.
 //
-// Rules: a message is held by one broker at a time. A new leader hands nothing out before the brokers have said what their channels hold. A
-// disposition takes effect at once, and its broker repeats it to the next leader until it is stored.
+// A new leader opens its `QueueStore` and asks all brokers to reattach. It then serves the queue until it hands over,
+// loses leadership or deletes the unused queue. If a broker is lost, its consumers are removed and its unacked messages
+// are requeued.
 //
-// Owner: the loop of the queues.
+// Rules:
+// - A message is acquired by one broker at a time.
+// - A new leader delivers nothing until the brokers have reported their unacked messages or timed out.
+// - A disposition takes effect immediately, and its broker resends it to each new leader until it is stored.
+//
+// Owner: the queue loop.
 
 import Basics
 import Bytes
@@ -13,59 +19,59 @@ import Metadata
 import Shares
 
 final class WorkQueue: QueueLeader {
-    /// A broker that has not answered a roll call by then counts as dead.
-    private static let rollCallTime = Duration.seconds(5)
-    /// So many dispositions do not wait for the end of their round.
-    private static let unstoredMax = 1000
-    /// As long as an append may take.
+    /// A broker that has not reattached by then is presumed dead.
+    private static let reattachTimeout = Duration.seconds(5)
+    /// This many unstored dispositions trigger an immediate flush.
+    private static let maxUnstored = 1000
+    /// Matches the append timeout.
     private static let expiryGrace = Duration.seconds(10)
 
-    struct Hold {
-        let mark: MessageMark
+    struct UnackedMessage {
+        let ref: MessageRef
         let node: NodeId
-        /// 0 after a get.
+        /// The consumer ID, or 0 for basic.get.
         let consumer: Int64
     }
 
     let queue: QueueDefinition
     let store: any QueueStore
-    let host: AmqpHost
-    let guests = Guests()
-    /// The highest priority first, and within one in the order of their turns.
-    var takers: [Taker] = []
-    var holds: [Int64: Hold] = [:]
+    let engine: AmqpEngine
+    let attachedBrokers = AttachedBrokers()
+    /// Highest priority first, then in dispatch order.
+    var consumers: [LeaderConsumer] = []
+    var unacked: [Int64: UnackedMessage] = [:]
     var lastRank: Int64 = 0
-    /// The exact delivery bounds that former leaders have sent during the roll call.
+    /// The exact delivery bounds that previous leaders sent while reattaching.
     var handovers: [NodeId: DeliveryBounds] = [:]
-    /// A consumer has room for the next message, but the delivery bounds do not cover it yet.
+    /// A consumer could take the next message, but the delivery bounds do not cover it yet.
     var isAwaitingReservation = false
     private var willReleaseReservation = false
     /// The exact delivery bounds are final, so nothing more is delivered.
     var isHandingOver = false
-    private var hasFinishedRollCall = false
+    private var hasFinishedReattach = false
     var appendsInFlight = 0
-    /// Calls that take effect as soon as the store is open; nil for a broker that is forgotten.
-    private var changes: [(node: NodeId, call: (QueueCall, Guest)?)] = []
-    /// Calls that also wait for the roll call, and for each other.
-    var requests: ArraySlice<(call: QueueCall, guest: Guest)> = []
-    /// The brokers that have not answered the roll call.
-    private var awaited: Set<NodeId> = []
+    /// Calls to apply once the store is open. A nil call means that the broker was dropped.
+    private var changes: [(node: NodeId, call: (QueueCall, AttachedBroker)?)] = []
+    /// Calls that also wait for brokers to reattach, and run in order.
+    var requests: ArraySlice<(call: QueueCall, guest: AttachedBroker)> = []
+    /// The brokers that have not reattached yet.
+    private var awaitedBrokers: Set<NodeId> = []
     private let epoch: LeaderEpoch?
     private var unstoredCount = 0
-    /// `StoreRound` has it.
-    var willStore = false
-    /// Messages that are on their way into the log, and count for the length.
+    /// Whether `AckFlushScheduler` will flush this queue.
+    var isFlushScheduled = false
+    /// Messages being appended, which count toward the length limits.
     var appending = (count: 0, bytes: 0)
-    /// The last batch of each broker in a temporary queue, which has no log to find repeated ones.
+    /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
     var lastBatches: [NodeId: Int64] = [:]
-    /// Held messages that wait for their dead letters, and the weight of the letters under way.
-    var burials: ArraySlice<Burial> = []
-    var buryingWeight = 0
-    /// Those whose letters were not stored, until the next attempt.
-    var keptBurials: [Burial] = []
-    var willRepeatBurials = false
-    var burialsFailingSince: Instant?
-    /// Messages from here on have not had their chance yet, which those with a very short time to live get once.
+    /// Acquired messages waiting to be dead-lettered.
+    var pendingDeadLetters: ArraySlice<PendingDeadLetter> = []
+    var deadLetterBytesInFlight = 0
+    /// Dead letters awaiting a retry.
+    var failedDeadLetters: [PendingDeadLetter] = []
+    var isDeadLetterRetryScheduled = false
+    var deadLettersFailingSince: Instant?
+    /// Messages from this ID on have not been offered to consumers. Even those with a very short TTL are offered once.
     var offeredEnd: Int64
     var expiryTimer: (token: TimerToken, time: Timestamp)?
     private var lastUse: Instant
@@ -73,77 +79,86 @@ final class WorkQueue: QueueLeader {
     /// Live brokers that have consumers of the queue and cannot be reached. The queue counts as used until these times.
     private var unreachable: [NodeId: Instant] = [:]
     var hadConsumer = false
-    private var wasHeld = false
+    private var hadUnacked = false
     private(set) var isClosed = false
 
-    /// With an epoch the brokers are asked what they hold.
-    init(_ queue: QueueDefinition, _ store: any QueueStore, rollCall epoch: LeaderEpoch?, _ host: AmqpHost) {
-        (self.queue, self.store, self.epoch, self.host) = (queue, store, epoch, host)
-        (offeredEnd, lastUse) = (store.end, host.loop.now)
+    /// If `epoch` is given, asks all brokers to reattach and report their unacked messages.
+    init(_ queue: QueueDefinition, store: any QueueStore, reattachEpoch epoch: LeaderEpoch?, engine: AmqpEngine) {
+        self.queue = queue
+        self.store = store
+        self.epoch = epoch
+        self.engine = engine
+        offeredEnd = store.end
+        lastUse = engine.loop.now
         guard let epoch else {
-            // The declare may still wait for other brokers, and ends with a use of the queue.
-            if queue.settings.unusedMax != nil { lastUse = lastUse + host.writer.sessionTimeout }
+            // Postpone expiry: the declare may still be waiting for other brokers, and marks the queue as used when it
+            // completes.
+            if queue.settings.idleExpiry != nil { lastUse = lastUse + engine.writer.sessionTimeout }
             return
         }
-        awaited = Set(host.mailroom.others + [host.nodeId])
-        for node in awaited.sorted() { host.mailroom.send(.rollCall(queue: queue.id, epoch), to: node) }
-        after(WorkQueue.rollCallTime) { $0.awaited = [] }
+        awaitedBrokers = Set(engine.peerTransport.otherBrokers + [engine.nodeId])
+        for node in awaitedBrokers.sorted() {
+            engine.peerTransport.send(.reattachRequest(queue: queue.id, epoch), to: node)
+        }
+        after(WorkQueue.reattachTimeout) { $0.awaitedBrokers = [] }
     }
 
     var settings: QueueSettings { queue.settings }
-    var consumerCount: Int { takers.count }
-    var traffic: QueueTraffic { queue.traffic(at: host.loop.now) }
+    var consumerCount: Int { consumers.count }
+    var traffic: QueueTraffic { queue.traffic(at: engine.loop.now) }
     var hasEnded: Bool { store.hasEnded }
 
-    /// Runs `action` after `delay`, and then `work`.
-    func after(_ delay: Duration, _ action: @escaping (WorkQueue) -> Void) {
-        host.after(delay) { [weak self] in
+    /// Runs `action` after `delay`, and then `process`.
+    func after(_ delay: Duration, action: @escaping (WorkQueue) -> Void) {
+        engine.after(delay) { [weak self] in
             guard let self, !isClosed else { return }
             action(self)
-            host.leaders.markDue(queue.id)
+            engine.leaders.markDue(queue.id)
         }
     }
 
-    func receive(_ call: QueueCall, from guest: Guest) {
+    func receive(_ call: QueueCall, from broker: AttachedBroker) {
         switch call {
-        case .append(let number, let batch, let isRepeated) where !settings.rejects || isRepeated:
-            append(batch, number, isRepeated: isRepeated, from: guest)
-        case .append, .ask: requests.append((call, guest))
-        case .attach, .dispose, .cancel, .limit: changes.append((guest.node, (call, guest)))
+        case .append(let number, let batch, let isRepeated) where !settings.rejectsWhenFull || isRepeated:
+            append(batch, number: number, isRepeated: isRepeated, from: broker)
+        case .append, .request: requests.append((call, broker))
+        case .attach, .dispose, .cancel, .setPrefetch: changes.append((broker.node, (call, broker)))
         }
     }
 
     func forget(_ node: NodeId) {
-        // A broker that lives is asked again: the question, or its answer, was dropped.
-        if let epoch, awaited.contains(node), host.mailroom.reaches(node) {
-            host.mailroom.send(.rollCall(queue: queue.id, epoch), to: node)
+        // Ask a live broker again, because the request or its response was dropped.
+        if let epoch, awaitedBrokers.contains(node), engine.peerTransport.canSend(node) {
+            engine.peerTransport.send(.reattachRequest(queue: queue.id, epoch), to: node)
         } else {
-            awaited.remove(node)
+            awaitedBrokers.remove(node)
         }
         changes.append((node, nil))
     }
 
-    func markPresent(_ node: NodeId, in epoch: LeaderEpoch) {
-        if epoch == self.epoch, awaited.remove(node) != nil { host.leaders.markDue(queue.id) }
+    func markReattached(_ node: NodeId, in epoch: LeaderEpoch) {
+        if epoch == self.epoch, awaitedBrokers.remove(node) != nil { engine.leaders.markDue(queue.id) }
     }
 
-    func work() {
+    func process() {
         guard store.open() else { return }
-        defer { store.rest() }
+        defer { store.finishIteration() }
         for (node, call) in exchange(&changes, with: []) {
-            if let (call, guest) = call { apply(call, of: guest) } else { replace(node, by: nil) }
+            if let (call, broker) = call { apply(call, of: broker) } else { replace(node, by: nil) }
         }
-        guard awaited.isEmpty else { return }
-        hasFinishedRollCall = true
-        if !handovers.isEmpty { for bounds in exchange(&handovers, with: [:]).values { store.reservation?.adopt(bounds) } }
-        guard !endIfUnused() else { return }
+        guard awaitedBrokers.isEmpty else { return }
+        hasFinishedReattach = true
+        if !handovers.isEmpty {
+            for bounds in exchange(&handovers, with: [:]).values { store.reservation?.adopt(bounds) }
+        }
+        guard !deleteIfUnused() else { return }
         let formerUse = lastUse
-        answerRequests()
+        processRequests()
         // The first use of a new queue brings its expiry forward.
-        if lastUse < formerUse { host.leaders.markDue(queue.id) }
+        if lastUse < formerUse { engine.leaders.markDue(queue.id) }
         dispatch()
-        bury()
-        if takers.isEmpty { releaseReservationLater() }
+        publishDeadLetters()
+        if consumers.isEmpty { releaseReservationLater() }
     }
 
     /// A queue without consumers needs no reservation, and without one a crash marks no additional messages.
@@ -151,165 +166,186 @@ final class WorkQueue: QueueLeader {
         guard store.reservation?.isActive ?? false, !exchange(&willReleaseReservation, with: true) else { return }
         after(.seconds(1)) { [lastUse] queue in
             queue.willReleaseReservation = false
-            if queue.takers.isEmpty, queue.requests.isEmpty, queue.lastUse == lastUse { queue.store.reservation?.release {} }
+            if queue.consumers.isEmpty, queue.requests.isEmpty, queue.lastUse == lastUse {
+                queue.store.reservation?.release {}
+            }
         }
     }
 
     func close() {
         isClosed = true
-        // The next leader decides anew.
-        queue.doomedIn = nil
-        if let expiryTimer { host.loop.cancel(expiryTimer.token) }
+        // The next leader makes its own decision about deletion.
+        queue.deletionEpoch = nil
+        if let expiryTimer { engine.loop.cancel(expiryTimer.token) }
         store.close()
     }
 
     // MARK: Changes
 
-    private func apply(_ call: QueueCall, of guest: Guest) {
+    private func apply(_ call: QueueCall, of broker: AttachedBroker) {
         switch call {
-        case .attach(let attachment): replace(guest.node, by: (guest, attachment))
-        case .dispose(let ids, let consumer, let disposition): dispose(ids, disposition, by: guest, consumer)
+        case .attach(let attachment): replace(broker.node, by: (broker, attachment))
+        case .dispose(let ids, let consumer, let disposition):
+            dispose(ids, disposition: disposition, by: broker, consumer: consumer)
         case .cancel(let id):
-            takers.removeAll { $0.guest === guest && $0.terms.id == id }
+            consumers.removeAll { $0.broker === broker && $0.options.id == id }
             markUsed()
-        case .limit(let id, let prefetch): takers.first { $0.guest === guest && $0.terms.id == id }?.terms.prefetch = prefetch
-        case .append, .ask: preconditionFailure("requests have their own list")
+        case .setPrefetch(let id, let prefetch):
+            consumers.first { $0.broker === broker && $0.options.id == id }?.options.prefetch = prefetch
+        case .append, .request: preconditionFailure("requests have their own list")
         }
     }
 
-    /// Replaces all that is known of a broker. What it has held and does not claim comes back.
-    private func replace(_ node: NodeId, by new: (guest: Guest, attachment: Attachment)?) {
-        var former = holds.filter { $0.value.node == node }
-        let order = takers
-        takers.removeAll { $0.guest.node == node }
-        if takers.count < order.count { markUsed() }
-        if let (guest, attachment) = new {
-            for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
-                holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer)
+    /// Replaces a broker's state with its new attachment, and requeues the messages that it no longer claims.
+    private func replace(_ node: NodeId, by new: (guest: AttachedBroker, attachment: Attachment)?) {
+        var previous = unacked.filter { $0.value.node == node }
+        let order = consumers
+        consumers.removeAll { $0.broker.node == node }
+        if consumers.count < order.count { markUsed() }
+        if let (broker, attachment) = new {
+            for (ref, consumer) in attachment.claims
+            where previous.removeValue(forKey: ref.id) != nil || store.acquire(ref) {
+                unacked[ref.id] = UnackedMessage(ref: ref, node: node, consumer: consumer)
             }
-            for terms in attachment.consumers {
-                restore(Taker(guest, terms, start: host.node.wallClock), active: hasFinishedRollCall ? order.first : nil)
+            for options in attachment.consumers {
+                restore(
+                    LeaderConsumer(broker, options: options, start: engine.node.wallClock),
+                    active: hasFinishedReattach ? order.first : nil)
             }
             for (id, disposition) in attachment.unstored {
-                former[id] = nil
-                dispose([id], disposition, by: guest, 0)
+                previous[id] = nil
+                dispose([id], disposition: disposition, by: broker, consumer: 0)
             }
         }
-        if new == nil, host.mailroom.isOnlyUnreachable(node), takers.count < order.count || unreachable[node] != nil {
+        if new == nil, engine.peerTransport.isOnlyUnreachable(node),
+            consumers.count < order.count || unreachable[node] != nil
+        {
             // `forget` is repeated while the broker stays unreachable.
-            unreachable[node] = host.loop.now + Mailroom.silenceMax * 2
-            after(Mailroom.silenceMax * 2) { queue in queue.unreachable = queue.unreachable.filter { $1 > queue.host.loop.now } }
+            unreachable[node] = engine.loop.now + PeerTransport.peerTimeout * 2
+            after(PeerTransport.peerTimeout * 2) { queue in
+                queue.unreachable = queue.unreachable.filter { $1 > queue.engine.loop.now }
+            }
         } else {
             unreachable[node] = nil
         }
-        for id in former.keys { holds[id] = nil }
-        takeBack(former.values.map(\.mark).sorted { $0.id < $1.id }, wereSent: true)
+        for id in previous.keys { unacked[id] = nil }
+        requeue(previous.values.map(\.ref).sorted { $0.id < $1.id }, wereSent: true)
     }
 
-    private func dispose(_ ids: [Int64], _ disposition: Disposition, by guest: Guest, _ consumer: Int64) {
-        var marks: [MessageMark] = []
+    private func dispose(_ ids: [Int64], disposition: Disposition, by broker: AttachedBroker, consumer: Int64) {
+        var refs: [MessageRef] = []
         for id in ids {
-            if let hold = holds[id] {
-                // A channel may still have a tag from before the message was given to another. What it has done is done.
-                guard disposition.mustBeStored || hold.node == guest.node && hold.consumer == consumer else { continue }
-                holds[id] = nil
-                marks.append(hold.mark)
-            } else if disposition.mustBeStored, case let mark = MessageMark(id: id, bodyCount: 0, priority: nil), store.hold(mark) {
-                // A former leader has delivered it, and nobody has it now.
-                marks.append(mark)
+            if let message = unacked[id] {
+                // The message may have been redelivered elsewhere. Honor a stale ack or reject, but ignore a stale
+                // requeue.
+                guard disposition.mustBeStored || message.node == broker.node && message.consumer == consumer else {
+                    continue
+                }
+                unacked[id] = nil
+                refs.append(message.ref)
+            } else if disposition.mustBeStored, case let ref = MessageRef(id: id, bodyBytes: 0, priority: nil),
+                store.acquire(ref)
+            {
+                // A previous leader delivered the message, and it is ready again.
+                refs.append(ref)
             }
         }
         switch disposition {
-        case .done: store.finish(marks.map(\.id), nil)
+        case .acknowledged: store.finish(refs.map(\.id), reason: nil)
         case .rejected:
-            if settings.deadLetterExchange != nil { for mark in marks { guest.rejections[mark.id] = guest.disposedCount } }
-            giveUp(marks.map(\.id), .rejected)
-        case .requeued, .unsent: takeBack(marks, wereSent: disposition == .requeued)
+            if settings.deadLetterExchange != nil {
+                for ref in refs { broker.rejections[ref.id] = broker.disposedCount }
+            }
+            discard(refs.map(\.id), reason: .rejected)
+        case .requeued, .unsent: requeue(refs, wereSent: disposition == .requeued)
         }
-        if disposition.mustBeStored { guest.disposedCount += ids.count }
-        if disposition == .done {
-            traffic.acknowledged.add(marks.count, at: host.loop.now)
-            traffic.finished.add(marks.count, at: host.loop.now)
+        if disposition.mustBeStored { broker.disposedCount += ids.count }
+        if disposition == .acknowledged {
+            traffic.acknowledged.add(refs.count, at: engine.loop.now)
+            traffic.finished.add(refs.count, at: engine.loop.now)
         }
-        storeSoon(ids.count)
+        scheduleFlush(ids.count)
     }
 
-    private func takeBack(_ marks: [MessageMark], wereSent: Bool) {
-        guard !marks.isEmpty else { return }
-        var marks = marks
+    private func requeue(_ refs: [MessageRef], wereSent: Bool) {
+        guard !refs.isEmpty else { return }
+        var refs = refs
         let count =
-            wereSent && settings.returnsMax < .max
-            ? marks.partition { store.deliveryCount($0.id) > settings.returnsMax } : marks.count
-        store.release(Array(marks[..<count]), wereSent: wereSent)
-        giveUp(marks[count...].map(\.id).sorted(), .returns)
-        storeSoon(0)
+            wereSent && settings.deliveryLimit < .max
+            ? refs.partition { store.deliveryCount($0.id) > settings.deliveryLimit } : refs.count
+        store.release(Array(refs[..<count]), wereSent: wereSent)
+        discard(refs[count...].map(\.id).sorted(), reason: .returns)
+        scheduleFlush(0)
     }
 
     // MARK: Storing
 
-    func storeSoon(_ count: Int) {
-        guard queue.home == nil else { return storeNow {} }
+    func scheduleFlush(_ count: Int) {
+        guard queue.home == nil else { return flushNow {} }
         unstoredCount += count
-        if unstoredCount < WorkQueue.unstoredMax { host.leaders.stores.add(self) } else { storeNow {} }
+        if unstoredCount < WorkQueue.maxUnstored { engine.leaders.ackFlushScheduler.add(self) } else { flushNow {} }
     }
 
-    /// `then` runs when all changes so far are stored, unless this leader ends before that.
-    func storeNow(then: @escaping () -> Void) {
-        let disposed = guests.all.map { ($0, $0.rejections.values.min() ?? $0.disposedCount) }
+    /// Calls back once all changes so far are stored, unless this leader closes first.
+    func flushNow(completion: @escaping () -> Void) {
+        let disposed = attachedBrokers.all.map { ($0, $0.rejections.values.min() ?? $0.disposedCount) }
         unstoredCount = 0
-        store.store { [self] isStored in
-            guard isStored else { return after(.milliseconds(100)) { $0.storeNow(then: then) } }
-            for (guest, count) in disposed where count > guest.storedCount {
-                guest.storedCount = count
-                if queue.home == nil { guest.send(.stored(count: count)) }
-                while guest.flushes.first?.count ?? .max <= count { guest.flushes.removeFirst().respond() }
+        store.persist { [self] isStored in
+            guard isStored else { return after(.milliseconds(100)) { $0.flushNow(completion: completion) } }
+            for (broker, count) in disposed where count > broker.storedCount {
+                broker.storedCount = count
+                if queue.home == nil { broker.send(.stored(count: count)) }
+                while broker.flushes.first?.count ?? .max <= count { broker.flushes.removeFirst().respond() }
             }
-            then()
+            completion()
         }
     }
 
-    // MARK: Use
+    // MARK: Queue expiry and auto-delete
 
-    /// The time for which the queue may be unused begins anew.
-    func markUsed() { lastUse = host.loop.now }
+    /// Restarts the `x-expires` period.
+    func markUsed() { lastUse = engine.loop.now }
 
-    /// Deletes an auto-delete queue after its last consumer, and one with `x-expires` after that time. Returns whether the queue ends: then
-    /// nothing is answered, and those who have asked find it gone.
-    private func endIfUnused() -> Bool {
-        guard takers.isEmpty, unreachable.isEmpty, !queue.isDoomed else { return queue.isDoomed }
-        // What a channel holds after a get is a use of a quorum queue.
-        if settings.kind == .quorum, exchange(&wasHeld, with: !holds.isEmpty) || wasHeld { markUsed() }
-        let end = settings.unusedMax.map { lastUse + $0 } ?? .distantFuture
-        let isWanted = requests.contains { if case .ask(_, .consume) = $0.call { true } else { false } }
-        if queue.declaration.isAutoDelete && hadConsumer && !isWanted
-            || end <= host.loop.now && requests.isEmpty && !owesDeadLetters(expiredAt: end)
+    /// Deletes an auto-delete queue after its last consumer, or a queue that was idle for `x-expires`. Returns whether
+    /// deletion is pending; requests then wait until their senders see the deletion.
+    private func deleteIfUnused() -> Bool {
+        guard consumers.isEmpty, unreachable.isEmpty, !queue.isPendingDeletion else { return queue.isPendingDeletion }
+        // An unacked basic.get keeps a quorum queue in use.
+        if settings.kind == .quorum, exchange(&hadUnacked, with: !unacked.isEmpty) || hadUnacked { markUsed() }
+        let end = settings.idleExpiry.map { lastUse + $0 } ?? .distantFuture
+        let hasPendingConsume = requests.contains { if case .request(_, .consume) = $0.call { true } else { false } }
+        if queue.declaration.isAutoDelete && hadConsumer && !hasPendingConsume
+            || end <= engine.loop.now && requests.isEmpty && !mustDeadLetterFirst(expiredAt: end)
         {
-            host.writer.discard([queue])
+            engine.writer.discard([queue])
         } else if end < .distantFuture {
             // A policy may shorten the time.
-            let delay = end > host.loop.now ? min(end - host.loop.now, .seconds(60)) : .seconds(1)
-            if host.loop.now + delay < nextUseCheck || nextUseCheck <= host.loop.now {
-                nextUseCheck = host.loop.now + delay
+            let delay = end > engine.loop.now ? min(end - engine.loop.now, .seconds(60)) : .seconds(1)
+            if engine.loop.now + delay < nextUseCheck || nextUseCheck <= engine.loop.now {
+                nextUseCheck = engine.loop.now + delay
                 after(delay) { _ in }
             }
         }
-        return queue.isDoomed
+        return queue.isPendingDeletion
     }
 
-    /// Whether an expired queue must first dead-letter messages. Delay queues expire shortly after their messages, and replication or an
-    /// election can reverse that order.
-    private func owesDeadLetters(expiredAt end: Instant) -> Bool {
+    /// Whether an expired queue must first dead-letter messages. Delay queues expire shortly after their messages, and
+    /// replication or an election can reverse that order.
+    private func mustDeadLetterFirst(expiredAt end: Instant) -> Bool {
         guard settings.deadLetterExchange != nil else { return false }
         // Publishing is not a use of the queue, so new messages can postpone its end only for a while.
-        let awaitsNewMessages = host.loop.now < end + WorkQueue.expiryGrace
-        if burialCount > 0 || buryingWeight > 0 || appendsInFlight > 0 && awaitsNewMessages { return true }
+        let awaitsNewMessages = engine.loop.now < end + WorkQueue.expiryGrace
+        if pendingDeadLetterCount > 0 || deadLetterBytesInFlight > 0 || appendsInFlight > 0 && awaitsNewMessages {
+            return true
+        }
         switch store.first() {
         case .none: return false
-        case .later: return true
+        case .pending: return true
         case .found(let entry):
             guard let due = expiry(of: entry)?.milliseconds else { return false }
-            let expiresFirst = due - entry.arrival.milliseconds <= settings.unusedMax?.wholeMilliseconds ?? 0
-            return due <= host.node.wallClock.milliseconds + (awaitsNewMessages && expiresFirst ? WorkQueue.storingMilliseconds : 0)
+            let expiresFirst = due - entry.arrival.milliseconds <= settings.idleExpiry?.wholeMilliseconds ?? 0
+            return due <= engine.node.wallClock.milliseconds
+                + (awaitsNewMessages && expiresFirst ? WorkQueue.writeGraceMilliseconds : 0)
         }
     }
 }

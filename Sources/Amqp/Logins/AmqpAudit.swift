@@ -16,19 +16,19 @@ struct AuditSource: Sendable {
 struct AmqpAudit: Sendable {
     enum Resource {
         case login
-        case virtualHost(Name)
-        case queue(Name, in: Name)
-        case exchange(Name, in: Name)
+        case virtualHost(ShortString)
+        case queue(ShortString, in: ShortString)
+        case exchange(ShortString, in: ShortString)
         /// A path of the management API, without its query.
         case path(String)
     }
 
     let log: AuditLog
-    let user: Name
+    let user: ShortString
     let source: AuditSource
 
-    func record(_ operation: String, _ resource: Resource, request: String, isAllowed: Bool, rule: String) {
-        let (type, name, virtualHost): (String, String, Name?) =
+    func record(_ operation: String, resource: Resource, request: String, isAllowed: Bool, rule: String) {
+        let (type, name, virtualHost): (String, String, ShortString?) =
             switch resource {
             case .login: ("LISTENER", source.listener, nil)
             case .virtualHost(let name): ("VHOST", name.description, name)
@@ -48,9 +48,10 @@ struct AmqpAudit: Sendable {
         log.record(entry)
     }
 
-    /// Without `martlet.audit.log` this records nothing: unauthenticated clients must not be able to flood the node's log.
+    /// Without `martlet.audit.log` this records nothing: unauthenticated clients must not be able to flood the node's
+    /// log.
     func recordRefusedLogin(request: String, reason: String) {
-        if log.isConfigured { record("LOGIN", .login, request: request, isAllowed: false, rule: reason) }
+        if log.isConfigured { record("LOGIN", resource: .login, request: request, isAllowed: false, rule: reason) }
     }
 }
 

@@ -1,27 +1,29 @@
-// The beginning of a connection: the protocol header, the login, the limits, and the virtual host.
+// The AMQP connection handshake: connection.start (authentication), connection.tune (limits) and connection.open
+// (virtual host).
 
 import Authorization
 import Basics
 import Bytes
 
 struct Handshake {
-    /// The longest frame until the limits are agreed, and the lowest limit.
-    static let frameMin = 8192
+    /// The maximum frame size before tuning, and the lowest value that can be negotiated.
+    static let minFrame = 8192
     private static let offer = (channels: UInt16(2047), frame: UInt32(131_072), heartbeat: UInt16(60))
-    private static let capabilities: [Name] = [
-        "publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify", "connection.blocked",
+    private static let capabilities: [ShortString] = [
+        "publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
+        "connection.blocked",
         "consumer_priorities", "authentication_failure_close", "per_consumer_qos", "direct_reply_to",
     ]
 
     private enum Awaited {
-        case login, verdict, limits, virtualHost, nothing
+        case login, authenticationResult, limits, virtualHost, nothing
     }
 
     /// What the session does after a method.
     enum Step {
         case send(ByteSlice)
-        /// Finds out whether the client is who it says, and calls `logIn`. Nil for a mechanism or a response that is not understood.
-        case check(Accounts.Claim?)
+        /// Authenticate, then call `completeAuthentication`. Nil for an unknown mechanism or a malformed response.
+        case authenticate(Accounts.ClientCredentials?)
         case nothing
     }
 
@@ -30,17 +32,17 @@ struct Handshake {
     private let auditLog: AuditLog
     private var source: AuditSource
     /// The user name that the client has sent, before it is checked.
-    private var claimedUser: Name = ""
-    private(set) var mechanism: Name = ""
-    /// What is kept of those that the client has sent.
+    private var claimedUser: ShortString = ""
+    private(set) var mechanism: ShortString = ""
+    /// A summary of the client properties.
     private(set) var properties: FieldTable = [:]
-    private(set) var terms = ClientTerms(frameMax: Handshake.frameMin)
+    private(set) var parameters = ConnectionParameters(maxFrame: Handshake.minFrame)
     private(set) var heartbeat = Duration.zero
     private(set) var software: ClientSoftware?
-    /// Whether the client understands connection.close now. Others only see their connection end.
-    private(set) var takesErrors = false
-    /// What only the log says of a refused login.
-    private(set) var loginProblem: String?
+    /// Whether the client can handle connection.close at this stage. Otherwise the socket is just closed.
+    private(set) var acceptsClose = false
+    /// Why access was refused. Logged, but not sent to the client.
+    private(set) var refusalReason: String?
 
     init(_ accounts: Accounts, auditLog: AuditLog, source: AuditSource) {
         self.accounts = accounts
@@ -52,7 +54,7 @@ struct Handshake {
 
     /// The response to the protocol header.
     static func start(cluster: String, hasCertificate: Bool) -> ByteSlice {
-        Frame.method(MethodId(10, 10), on: 0) {
+        Frame.method(MethodId(10, methodId: 10), on: 0) {
             $0.write([0, 9])
             $0.write(table: [
                 "product": .text("Martlet"), "version": .text(programVersion), "platform": .text("Swift"),
@@ -68,57 +70,71 @@ struct Handshake {
         switch (awaited, command.method.kind, command.channel) {
         case (.login, .startOk(let properties, let mechanism, let response), 0):
             read(properties)
-            (awaited, self.mechanism) = (.verdict, mechanism)
-            let claim = Handshake.claim(mechanism, response)
-            if case .password(let user, _) = claim { claimedUser = user }
-            return .check(claim)
+            awaited = .authenticationResult
+            self.mechanism = mechanism
+            let credentials = Handshake.credentials(mechanism, response: response)
+            if case .password(let user, _) = credentials { claimedUser = user }
+            return .authenticate(credentials)
         case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
             guard (1...Handshake.offer.channels).contains(channels),
-                (Handshake.frameMin...Int(Handshake.offer.frame)).contains(Int(frame))
+                (Handshake.minFrame...Int(Handshake.offer.frame)).contains(Int(frame))
             else {
                 throw AmqpError(
                     .notAllowed,
-                    "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.offer.channels), and"
-                        + " \(Handshake.frameMin) to \(Handshake.offer.frame)")
+                    explanation:
+                        "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.offer.channels), and"
+                        + " \(Handshake.minFrame) to \(Handshake.offer.frame)")
             }
-            (terms.channelsMax, terms.frameMax, heartbeat) = (Int(channels), Int(frame), .seconds(Int(seconds)))
-            (awaited, takesErrors) = (.virtualHost, true)
+            parameters.maxChannels = Int(channels)
+            parameters.maxFrame = Int(frame)
+            heartbeat = .seconds(Int(seconds))
+            awaited = .virtualHost
+            acceptsClose = true
             return .nothing
         case (.virtualHost, .open(let name), 0):
-            terms.virtualHost = name
-            let error = accounts.admissionError(terms)
-            terms.audit?.record(
-                "CONNECT", .virtualHost(name), request: "connection.open", isAllowed: error == nil,
+            parameters.virtualHost = name
+            let error = accounts.admissionError(parameters)
+            parameters.audit?.record(
+                "CONNECT", resource: .virtualHost(name), request: "connection.open", isAllowed: error == nil,
                 rule: error?.explanation ?? "vhost access")
             if let error {
-                loginProblem = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
+                refusalReason = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
                 throw error.at(command.method.id)
             }
             awaited = .nothing
             return .send(Frame.method(command.method.responseId, on: 0) { $0.write(name: "") })
-        default: throw AmqpError(.commandInvalid, "unexpected method before the connection is open").at(command.method.id)
+        default:
+            throw AmqpError(.commandInvalid, explanation: "unexpected method before the connection is open").at(
+                command.method.id)
         }
     }
 
     private mutating func read(_ properties: FieldTable) {
-        func has(_ capability: Name) -> Bool {
+        func has(_ capability: ShortString) -> Bool {
             if case .table(let table) = properties["capabilities"] { table[capability] == .bool(true) } else { false }
         }
-        (terms.takesCancels, terms.takesBlocks) = (has("consumer_cancel_notify"), has("connection.blocked"))
-        takesErrors = has("authentication_failure_close")
-        terms.changesPrefetch = properties["product"]?.string == "py-amqp"
-        self.properties = properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
-        let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
-        software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])
-        source.clientId = said[0]
+        parameters.supportsCancelNotify = has("consumer_cancel_notify")
+        parameters.supportsBlockedNotify = has("connection.blocked")
+        acceptsClose = has("authentication_failure_close")
+        parameters.appliesQosToExistingConsumers = properties["product"]?.string == "py-amqp"
+        self.properties =
+            properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
+        let clientInfo = (["connection_name", "product", "version"] as [ShortString]).map {
+            properties[$0]?.name?.description ?? ""
+        }
+        software = ClientSoftware(clientId: clientInfo[0], name: clientInfo[1], version: clientInfo[2])
+        source.clientId = clientInfo[0]
     }
 
-    /// Returns the response to a good login.
-    mutating func logIn(_ user: Name) -> ByteSlice {
-        (terms.user, terms.isTrusted, awaited, takesErrors) = (user, accounts.isTrusted(user), .limits, false)
-        terms.audit = AmqpAudit(log: auditLog, user: user, source: source)
-        terms.isImpersonator = accounts.tags(of: user).contains("impersonator")
-        return Frame.method(MethodId(10, 30), on: 0) {
+    /// Records the authenticated user and returns connection.tune.
+    mutating func completeAuthentication(_ user: ShortString) -> ByteSlice {
+        parameters.user = user
+        parameters.isTrusted = accounts.isTrusted(user)
+        awaited = .limits
+        acceptsClose = false
+        parameters.audit = AmqpAudit(log: auditLog, user: user, source: source)
+        parameters.isImpersonator = accounts.tags(of: user).contains("impersonator")
+        return Frame.method(MethodId(10, methodId: 30), on: 0) {
             $0.writeInteger(Handshake.offer.channels)
             $0.writeInteger(Handshake.offer.frame)
             $0.writeInteger(Handshake.offer.heartbeat)
@@ -126,21 +142,25 @@ struct Handshake {
     }
 
     mutating func refuse(_ reason: String) -> AmqpError {
-        loginProblem = reason
+        refusalReason = reason
         AmqpAudit(log: auditLog, user: claimedUser, source: source).recordRefusedLogin(
             request: "connection.start-ok", reason: reason)
         return AmqpError(
-            .accessRefused, "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile.")
+            .accessRefused,
+            explanation:
+                "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile.")
     }
 
-    private static func claim(_ mechanism: Name, _ response: [UInt8]) -> Accounts.Claim? {
+    private static func credentials(_ mechanism: ShortString, response: [UInt8]) -> Accounts.ClientCredentials? {
         switch mechanism {
         case "PLAIN":
             let parts = response.split(separator: 0, omittingEmptySubsequences: false)
-            return parts.count == 3 && parts[1].count <= 255 ? .password(user: Name(parts[1]), Array(parts[2])) : nil
+            return parts.count == 3 && parts[1].count <= 255
+                ? .password(user: ShortString(parts[1]), Array(parts[2])) : nil
         case "AMQPLAIN":
             var reader = FieldReader(ByteSlice(response))
-            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name, case .text(let password) = fields["PASSWORD"]
+            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name,
+                case .text(let password) = fields["PASSWORD"]
             else {
                 return nil
             }

@@ -1,41 +1,42 @@
-// What the broker of a client and the leader of a queue say to each other. They say the same if they are one broker.
+// The protocol between a client's broker and a queue leader. Local and remote queue leaders use the same messages.
 
 import Basics
 import Bytes
 import Shares
 
-enum Letter {
-    /// To the leader of a queue. `term` rises each time the sender attaches: what belongs to an earlier one does not count.
+enum PeerMessage {
+    /// To a queue leader. `term` increases with each attachment, and messages from earlier terms are ignored.
     case call(queue: Uuid, term: Int64, QueueCall)
     /// From the leader of a queue.
     case event(queue: Uuid, term: Int64, QueueEvent)
-    /// A new leader asks every broker to attach, if its channels hold messages of the queue.
-    case rollCall(queue: Uuid, LeaderEpoch)
-    case present(queue: Uuid, LeaderEpoch)
-    /// A former leader's exact delivery bounds, sent before `present`. Needs `ClusterFeature.queueRecovery`.
+    /// A new leader asks every broker that uses the queue to reattach. All brokers respond with `reattachResponse`.
+    case reattachRequest(queue: Uuid, LeaderEpoch)
+    case reattachResponse(queue: Uuid, LeaderEpoch)
+    /// A former leader's exact delivery bounds, sent before `reattachResponse`. Needs `ClusterFeature.queueRecovery`.
     case handover(queue: Uuid, DeliveryBounds)
-    /// A client has read so many bytes of deliveries.
+    /// Returns flow-control credit for delivery bytes that a client has read.
     case credit(client: UInt64, byteCount: Int)
     /// For the channel that waits for direct replies at `address`.
-    case reply(host: Name, address: Name, Message)
+    case reply(host: ShortString, address: ShortString, Message)
     /// Asks for `caughtUp` when the receiver has the definitions below an offset of the metadata log.
     case catchUp(Offset)
     case caughtUp(Offset)
-    /// For the management API (`Surveys`).
-    case survey(number: Int64, FieldTable)
+    /// For the management API (`ClusterQueries`).
+    case query(number: Int64, FieldTable)
     case report(number: Int64, FieldTable)
 }
 
-/// What becomes of a message that a channel has held.
+/// How a channel settles a delivery.
 enum Disposition: Int64 {
-    case done
+    case acknowledged
     case requeued
     case rejected
-    /// It has not reached the client.
+    /// The message never reached the client, so the delivery is not counted.
     case unsent
 
-    /// The sender repeats it to a new leader until it is stored. A message that nobody claims comes back anyway.
-    var mustBeStored: Bool { self == .done || self == .rejected }
+    /// Whether the disposition is resent to new leaders until stored. Requeues are not, because unclaimed messages are
+    /// requeued anyway.
+    var mustBeStored: Bool { self == .acknowledged || self == .rejected }
 }
 
 /// Where a consumer of a stream begins.
@@ -47,38 +48,38 @@ enum StreamStart {
     case time(Timestamp)
 }
 
-/// A consumer as the leader of its queue knows it.
-struct ConsumerTerms {
+/// The consumer settings that a queue leader needs.
+struct ConsumerOptions {
     /// Unique at its broker, and above 0.
     let id: Int64
     let client: UInt64
-    /// Messages that it may hold; 0 for any number.
+    /// The limit on unacked messages. Zero means unlimited.
     var prefetch: Int
     let priority: Int
     let isExclusive: Bool
     var start = StreamStart.next
 }
 
-/// All that a broker has of a queue. It replaces what the leader knows of that broker.
+/// A broker's complete state for a queue. It replaces the leader's state for that broker.
 struct Attachment {
-    var consumers: [ConsumerTerms] = []
-    /// What its channels hold, each with the id of its consumer, or 0.
-    var claims: [(mark: MessageMark, consumer: Int64)] = []
-    /// What no leader has said to be stored.
+    var consumers: [ConsumerOptions] = []
+    /// The unacked messages, each with its consumer ID, or 0 for basic.get.
+    var claims: [(mark: MessageRef, consumer: Int64)] = []
+    /// Dispositions that no leader has confirmed as stored.
     var unstored: [(id: Int64, Disposition)] = []
     /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.
     var deliveryEpoch: LeaderEpoch?
 }
 
-enum Question {
-    /// For the counts. It is a use of the queue.
+enum QueueRequest {
+    /// Gets the message and consumer counts, and marks the queue as used.
     case count
     case get
     case purge
-    case consume(ConsumerTerms)
-    /// Is answered when the calls before it have taken effect.
+    case consume(ConsumerOptions)
+    /// Completes when earlier calls have taken effect.
     case sync
-    /// Is answered when they are stored, too.
+    /// Completes when earlier calls are also stored.
     case flush
 }
 
@@ -88,11 +89,11 @@ enum QueueCall {
     case append(number: Int64, ByteSlice, isRepeated: Bool)
     case dispose([Int64], consumer: Int64, Disposition)
     case cancel(consumer: Int64)
-    case limit(consumer: Int64, prefetch: Int)
-    case ask(number: Int64, Question)
+    case setPrefetch(consumer: Int64, prefetch: Int)
+    case request(number: Int64, QueueRequest)
 }
 
-struct Answer {
+struct QueueResponse {
     enum Rejection: Int64 {
         case exclusiveUse = 1
         case tooManyConsumers
@@ -103,29 +104,29 @@ struct Answer {
     /// Where a consumer of a stream begins, or the rank of a consumer of a queue.
     var start: Int64 = 0
     var rejection: Rejection?
-    /// What a get has found.
+    /// The message returned by basic.get.
     var entry: QueuedMessage?
 }
 
-/// What has become of a batch.
-enum AppendVerdict {
+/// The leader's response to an append.
+enum QueueAppendResult {
     case stored
-    /// Nothing is stored. The queue has room for the messages at these places of the batch, and rejects the others.
+    /// Nothing was stored. The messages at these batch indices would fit; the others are rejected.
     case full(fitting: [Int])
-    /// Send it again: it may be stored.
-    case again
-    case noDisk
-    /// It will never be stored.
+    /// A retriable failure. The batch may have been stored.
+    case retry
+    case diskFull
+    /// A permanent failure.
     case failed
 }
 
 enum QueueEvent {
     /// The broker does not lead the queue, or knows nothing of this term. Attach again.
     case detached
-    case appended(number: Int64, AppendVerdict)
+    case appended(number: Int64, QueueAppendResult)
     case deliver(consumer: Int64, client: UInt64, QueuedMessage)
-    case answer(number: Int64, Answer)
-    /// So many dispositions of this term are stored, of those that must be.
+    case response(number: Int64, QueueResponse)
+    /// The number of acks and rejects stored in this term.
     case stored(count: Int)
     /// Another consumer has become the exclusive or active one. Needs `ClusterFeature.queueRecovery`.
     case displaced(consumer: Int64)

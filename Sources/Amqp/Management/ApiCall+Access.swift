@@ -1,4 +1,4 @@
-// Virtual hosts, users, rights and policies in the management API: the definitions that no channel can make.
+// Management API handlers for virtual hosts, users, permissions and policies.
 
 import Basics
 import ClusterImage
@@ -6,163 +6,182 @@ import Operations
 import Replicas
 
 extension ApiCall {
-    /// Definitions, and queues, of a virtual host that go in one change.
-    private static let removedAtOnce = 500
+    /// Definitions, and queues, removed per change when deleting a virtual host.
+    private static let removalBatchSize = 500
 
     // MARK: Virtual hosts
 
-    func object(ofHost name: Name) -> FieldTable {
-        let said = host.table.object(DefinitionKey(.host, name)) ?? [:]
+    func object(ofHost name: ShortString) -> FieldTable {
+        let stored = engine.table.object(DefinitionKey(.host, host: name)) ?? [:]
         let metadata: FieldTable = [
-            "description": said["description"] ?? .text(""), "tags": said["tags"] ?? .array([]),
-            "default_queue_type": said["default_queue_type"] ?? .text("classic"),
+            "description": stored["description"] ?? .text(""), "tags": stored["tags"] ?? .array([]),
+            "default_queue_type": stored["default_queue_type"] ?? .text("classic"),
         ]
         return ["name": .text(name), "metadata": .table(metadata)] + metadata
     }
 
     func listHosts() throws {
         let hosts = try virtualHosts()
-        survey(["queues": .bool(true)]) { [self] reports in
-            let figures = ApiCall.figures(in: reports)
-            let rows = hosts.map { home in
-                object(ofHost: home.name) + ["tracing": .bool(false)]
-                    + .sum(ApiCall.lengthMeasures, of: home.queues.values.compactMap { figures[$0.id] })
+        queryBrokers(["queues": .bool(true)]) { [self] reports in
+            let statistics = ApiCall.statistics(in: reports)
+            let rows = hosts.map { vhost in
+                object(ofHost: vhost.name) + ["tracing": .bool(false)]
+                    + .sum(ApiCall.lengthMeasures, of: vhost.queues.values.compactMap { statistics[$0.id] })
             }
-            if names.isEmpty { respond(rows: rows) } else { respond(rows[0]) }
+            if pathParameters.isEmpty { respond(rows: rows) } else { respond(rows[0]) }
         }
     }
 
-    /// Who has made a virtual host may use it.
+    /// Creates or updates a virtual host. Its creator gets full permissions.
     func putHost() throws {
-        guard !names[0].isEmpty else { throw ManagementProblem.invalid("a virtual host needs a name") }
+        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a virtual host needs a name") }
         var change = DefinitionChange()
-        let isNew = !accounts.exists(host: names[0])
-        change.set(DefinitionKey(.host, names[0]).text, try StoredObject.value(.host, of: body).text)
+        let isNew = !accounts.exists(host: pathParameters[0])
+        change.set(
+            DefinitionKey(.host, host: pathParameters[0]).text, value: try StoredObject.value(.host, of: body).text)
         if isNew, !caller.isTrusted {
-            let rights: FieldTable = ["configure": .text(".*"), "write": .text(".*"), "read": .text(".*")]
-            change.set(DefinitionKey(.rights, names[0], caller.name).text, rights.text)
+            let permissions: FieldTable = ["configure": .text(".*"), "write": .text(".*"), "read": .text(".*")]
+            change.set(DefinitionKey(.rights, host: pathParameters[0], name: caller.name).text, value: permissions.text)
         }
         commit(change, isNew: isNew)
     }
 
-    /// It goes with all that is in it. Bindings become garbage.
+    /// Deletes a virtual host and its contents. Orphaned bindings are swept afterward.
     func deleteHost() throws {
-        let home = try virtualHost()
-        guard !["/", accounts.defaultHost].contains(home.name) else {
-            throw ManagementProblem.invalid("the virtual host '\(home.name)' is always there; delete its queues and exchanges")
+        let vhost = try virtualHost()
+        guard !["/", accounts.defaultHost].contains(vhost.name) else {
+            throw ManagementError.invalid(
+                "the virtual host '\(vhost.name)' is always there; delete its queues and exchanges")
         }
         var change = DefinitionChange()
-        let stored = DefinitionKey.Kind.allCases.flatMap(host.table.keys).filter { $0.host == home.name && $0.kind != .host }
-        let keys = stored.map(\.text) + home.exchanges.values.filter { $0.id != .zero }.map(\.key).sorted()
-        for key in keys.prefix(ApiCall.removedAtOnce) { change.remove(key) }
-        for queue in home.queues.values.sorted(by: { $0.id < $1.id }).prefix(ApiCall.removedAtOnce) {
+        let stored = DefinitionKey.Kind.allCases.flatMap(engine.table.keys).filter {
+            $0.host == vhost.name && $0.kind != .host
+        }
+        let keys = stored.map(\.text) + vhost.exchanges.values.filter { $0.id != .zero }.map(\.key).sorted()
+        for key in keys.prefix(ApiCall.removalBatchSize) { change.remove(key) }
+        for queue in vhost.queues.values.sorted(by: { $0.id < $1.id }).prefix(ApiCall.removalBatchSize) {
             if queue.home == nil { change.removeTopic(queue.id) } else { change.remove(queue.key) }
         }
-        guard max(keys.count, home.queues.count) > ApiCall.removedAtOnce else {
-            change.remove(DefinitionKey(.host, home.name).text)
+        guard max(keys.count, vhost.queues.count) > ApiCall.removalBatchSize else {
+            change.remove(DefinitionKey(.host, host: vhost.name).text)
             return commit(change)
         }
-        host.writer.commit(change) { [self] error in attempt { if let error { throw error } else { try deleteHost() } } }
+        engine.writer.commit(change) { [self] error in
+            attempt { if let error { throw error } else { try deleteHost() } }
+        }
     }
 
     // MARK: Users
 
-    /// Only an administrator sees the hash of a password. Programs expect the field, also where there is none.
-    func shown(_ user: FieldTable) -> FieldTable {
+    /// Hides the password hash from non-administrators. Tools expect the field even if it is empty.
+    func redacted(_ user: FieldTable) -> FieldTable {
         guard caller.has(.administrator) else { return user.without("password_hash") }
         return user + (user["password_hash"] == nil ? ["password_hash": .text("")] : [:]) + ["limits": .table([:])]
     }
 
     func listUsers() throws {
-        let defined = host.table.objects(.user)
-        let others = accounts.otherUsers.subtracting(defined.compactMap { $0["name"]?.name }).map { name -> FieldTable in
+        let defined = engine.table.objects(.user)
+        let others = accounts.otherUsers.subtracting(defined.compactMap { $0["name"]?.name }).map {
+            name -> FieldTable in
             ["name": .text(name), "tags": .array(accounts.tags(of: name).map { .text($0) })]
         }
-        let rows = (defined + others).map(shown)
-        guard !names.isEmpty else { return respond(rows: rows) }
-        guard let row = rows.first(where: { $0["name"]?.name == names[0] }) else {
-            throw ManagementProblem.missing("there is no user '\(names[0])'")
+        let rows = (defined + others).map(redacted)
+        guard !pathParameters.isEmpty else { return respond(rows: rows) }
+        guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+            throw ManagementError.missing("there is no user '\(pathParameters[0])'")
         }
         respond(row)
     }
 
-    /// The definition that an object gives a user. Without tags it keeps its own. Without a password it has none any more, as in RabbitMQ,
-    /// but for commands, files, and users that have one from elsewhere.
-    func definition(ofUser name: Name, _ object: FieldTable, keepsPassword: Bool) throws -> FieldTable {
-        let former = host.table.object(DefinitionKey(.user, "", name))
-        let value = try StoredObject.value(.user, of: object + ["tags": .array(accounts.tags(of: name).map { .text($0) })])
-        let (hash, isOther) = (value["password_hash"]?.string, accounts.hasClusterPassword(name) || accounts.isDefault(name))
+    /// Builds a user's stored definition. Omitted tags are kept. An omitted password is cleared, as in RabbitMQ, except
+    /// for CLI commands, imports, and users whose password is defined elsewhere.
+    func definition(ofUser name: ShortString, object: FieldTable, keepsPassword: Bool) throws -> FieldTable {
+        let previous = engine.table.object(DefinitionKey(.user, host: "", name: name))
+        let value = try StoredObject.value(
+            .user, of: object + ["tags": .array(accounts.tags(of: name).map { .text($0) })])
+        let hash = value["password_hash"]?.string
+        let isOther = accounts.hasClusterPassword(name) || accounts.isDefault(name)
         guard hash?.isEmpty ?? true else {
             guard accounts.hasFixedPassword(name) else { return value }
-            throw ManagementProblem.invalid(
+            throw ManagementError.invalid(
                 "'\(name)' has its password from martlet user or from the configuration; send only its tags")
         }
         guard isOther || hash == nil && keepsPassword else { return value }
-        return value.without("password_hash") + (former?.without("name", "tags") ?? [:])
+        return value.without("password_hash") + (previous?.without("name", "tags") ?? [:])
     }
 
     func putUser() throws {
-        guard !names[0].isEmpty else { throw ManagementProblem.invalid("a user needs a name") }
-        guard !accounts.isDisabled(names[0]) else { throw ManagementProblem.invalid(GuestAccess.disabledReason) }
-        // Programs send back the empty hash that they have read; a command means it.
+        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a user needs a name") }
+        guard !accounts.isDisabled(pathParameters[0]) else { throw ManagementError.invalid(GuestAccess.disabledReason) }
+        // HTTP tools echo the empty hash that they read, but from the CLI it means "clear the password".
         if caller.name.isEmpty, query["imported"] == nil, body["password_hash"]?.string == "",
-            accounts.otherUsers.contains(names[0])
+            accounts.otherUsers.contains(pathParameters[0])
         {
-            throw ManagementProblem.invalid(
-                "'\(names[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away")
-        }
-        var change = DefinitionChange()
-        let key = DefinitionKey(.user, "", names[0])
-        change.set(key.text, try definition(ofUser: names[0], body, keepsPassword: caller.name.isEmpty).text)
-        commit(change, isNew: host.table.object(key) == nil && !accounts.otherUsers.contains(names[0]))
-    }
-
-    /// Its rights go, too, and so its connections end. A user of the cluster loses only what it has of AMQP.
-    func deleteUser() throws {
-        guard !accounts.isDefault(names[0]) else {
-            throw ManagementProblem.invalid(
-                "'\(names[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
+            throw ManagementError.invalid(
+                "'\(pathParameters[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away"
             )
         }
-        let keys = [.user, .rights, .topicRights].flatMap(host.table.keys).filter { $0.name == names[0] }
+        var change = DefinitionChange()
+        let key = DefinitionKey(.user, host: "", name: pathParameters[0])
+        change.set(
+            key.text,
+            value: try definition(ofUser: pathParameters[0], object: body, keepsPassword: caller.name.isEmpty).text)
+        commit(change, isNew: engine.table.object(key) == nil && !accounts.otherUsers.contains(pathParameters[0]))
+    }
+
+    /// Also removes the user's permissions, which closes its connections. A cluster user loses only its AMQP
+    /// definitions.
+    func deleteUser() throws {
+        guard !accounts.isDefault(pathParameters[0]) else {
+            throw ManagementError.invalid(
+                "'\(pathParameters[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
+            )
+        }
+        let keys = [.user, .rights, .topicRights].flatMap(engine.table.keys).filter { $0.name == pathParameters[0] }
         guard !keys.isEmpty else {
-            throw accounts.hasClusterPassword(names[0])
-                ? ManagementProblem.invalid("'\(names[0])' is a user of the cluster: martlet user delete removes it")
-                : ManagementProblem.missing("there is no user '\(names[0])'")
+            throw accounts.hasClusterPassword(pathParameters[0])
+                ? ManagementError.invalid(
+                    "'\(pathParameters[0])' is a user of the cluster: martlet user delete removes it")
+                : ManagementError.missing("there is no user '\(pathParameters[0])'")
         }
         var change = DefinitionChange()
         for key in keys { change.remove(key.text) }
         commit(change)
     }
 
-    // MARK: Rights and policies
+    // MARK: Permissions and policies
 
-    func list(_ kind: DefinitionKey.Kind, ofUser user: Name) {
-        respond(rows: host.table.objects(kind).filter { $0["user"]?.name == user })
+    func list(_ kind: DefinitionKey.Kind, ofUser user: ShortString) {
+        respond(rows: engine.table.objects(kind).filter { $0["user"]?.name == user })
     }
 
-    /// The keys that the path names, by as many parts as it has.
+    /// The keys whose leading components match the path parameters.
     private func keys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
         let hosts = Set(try virtualHosts().map(\.name))
-        return host.table.keys(kind).filter { hosts.contains($0.host) && $0.names.starts(with: names.dropFirst()) }
+        return engine.table.keys(kind).filter {
+            hosts.contains($0.host) && $0.names.starts(with: pathParameters.dropFirst())
+        }
     }
 
     private func existingKeys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
         guard case let found = try keys(kind), !found.isEmpty else {
-            throw ManagementProblem.missing("found no \(kind.rawValue) for '\(names[1])' in the virtual host '\(names[0])'")
+            throw ManagementError.missing(
+                "found no \(kind.rawValue) for '\(pathParameters[1])' in the virtual host '\(pathParameters[0])'")
         }
         return found
     }
 
-    func list(_ kind: DefinitionKey.Kind) throws { respond(rows: try keys(kind).compactMap(host.table.object)) }
-    func show(_ kind: DefinitionKey.Kind) throws { respond(host.table.object(try existingKeys(kind)[0]) ?? [:]) }
+    func list(_ kind: DefinitionKey.Kind) throws { respond(rows: try keys(kind).compactMap(engine.table.object)) }
+    func show(_ kind: DefinitionKey.Kind) throws { respond(engine.table.object(try existingKeys(kind)[0]) ?? [:]) }
 
     func put(_ kind: DefinitionKey.Kind) throws {
-        guard !names[1].isEmpty else { throw ManagementProblem.invalid("the name is empty") }
-        let key = DefinitionKey(kind, try virtualHost().name, names[1], kind == .topicRights ? try body.name("exchange") : nil)
+        guard !pathParameters[1].isEmpty else { throw ManagementError.invalid("the name is empty") }
+        let key = DefinitionKey(
+            kind, host: try virtualHost().name, name: pathParameters[1],
+            exchange: kind == .topicRights ? try body.name("exchange") : nil)
         var change = DefinitionChange()
-        change.set(key.text, try StoredObject.value(kind, of: body).text)
-        commit(change, isNew: host.table.object(key) == nil)
+        change.set(key.text, value: try StoredObject.value(kind, of: body).text)
+        commit(change, isNew: engine.table.object(key) == nil)
     }
 
     func delete(_ kind: DefinitionKey.Kind) throws {

@@ -1,4 +1,4 @@
-// The routes of the management API. A star stands for a name; of two routes that match, the first counts.
+// The management API's route table. `*` matches one path segment, and the first matching route wins.
 
 import Basics
 import Environment
@@ -13,116 +13,140 @@ struct ApiRoute: Sendable {
         parts.count == path.count && zip(parts, path).allSatisfy { $0 == "*" || $0.utf8.elementsEqual($1) }
     }
 
-    /// `paths` has blanks between them.
+    /// `paths` is space-separated.
     private static func routes(
-        _ method: String, _ paths: String, _ role: ApiUser.Role = .management,
-        _ handle: @escaping @Sendable (ApiCall) throws -> Void
+        _ method: String, paths: String, role: ApiUser.Role = .management,
+        handle: @escaping @Sendable (ApiCall) throws -> Void
     ) -> [ApiRoute] {
         paths.split(separator: " ").map {
             ApiRoute(method: method, parts: $0.split(separator: "/").map(String.init), role: role, handle: handle)
         }
     }
 
-    static let all = Array([cluster, queues, routing, clients, access, absent].joined().joined())
+    static let all = Array([cluster, queues, routing, clients, access, unsupported].joined().joined())
 
     private static let cluster: [[ApiRoute]] = [
-        routes("GET", "overview") { $0.showOverview() },
-        routes("GET", "cluster-name") { $0.respond(["name": $0.clusterName]) },
-        routes("GET", "nodes nodes/*", .monitoring) { $0.listNodes() },
-        routes("GET", "health/checks/alarms") { $0.checkAlarms(of: nil) },
-        routes("GET", "health/checks/local-alarms") { $0.checkAlarms(of: [$0.host.nodeId]) },
+        routes("GET", paths: "overview") { $0.showOverview() },
+        routes("GET", paths: "cluster-name") { $0.respond(["name": $0.clusterName]) },
+        routes("GET", paths: "nodes nodes/*", role: .monitoring) { $0.listNodes() },
+        routes("GET", paths: "health/checks/alarms") { $0.checkAlarms(of: nil) },
+        routes("GET", paths: "health/checks/local-alarms") { $0.checkAlarms(of: [$0.engine.nodeId]) },
         routes(
-            "GET", "health/checks/virtual-hosts health/checks/is-in-service health/checks/ready-to-serve-clients healthchecks/node"
+            "GET",
+            paths:
+                "health/checks/virtual-hosts health/checks/is-in-service health/checks/ready-to-serve-clients healthchecks/node"
         ) {
             $0.checkService()
         },
-        routes("GET", "aliveness-test/*") {
+        routes("GET", paths: "aliveness-test/*") {
             _ = try $0.virtualHost()
             $0.checkService()
         },
-        routes("GET", "health/checks/port-listener/*") { $0.checkListener("port") },
-        routes("GET", "health/checks/protocol-listener/*") { $0.checkListener("protocol") },
-        routes("GET", "definitions definitions/*", .administrator) { try $0.export() },
-        routes("POST", "definitions definitions/*", .administrator) { try Import($0).start() },
+        routes("GET", paths: "health/checks/port-listener/*") { $0.checkListener("port") },
+        routes("GET", paths: "health/checks/protocol-listener/*") { $0.checkListener("protocol") },
+        routes("GET", paths: "definitions definitions/*", role: .administrator) { try $0.export() },
+        routes("POST", paths: "definitions definitions/*", role: .administrator) { try DefinitionsImport($0).start() },
     ]
 
     private static let queues: [[ApiRoute]] = [
-        routes("GET", "queues queues/detailed queues/*") { try $0.listQueues() },
-        routes("GET", "queues/*/*") { try $0.showQueue(until: $0.host.loop.now + .seconds(2)) },
-        routes("PUT", "queues/*/*") { try $0.declareQueue() },
-        routes("DELETE", "queues/*/*") { try $0.deleteQueue() },
-        routes("DELETE", "queues/*/*/contents") { try $0.perform(.purge(try $0.queue().name), then: .init(status: 204)) },
-        routes("POST", "queues/*/*/get") { try $0.getMessages() },
-        routes("POST", "queues/*/*/move") { try $0.moveMessages() },
-        routes("POST", "exchanges/*/*/publish") { try $0.publish() },
+        routes("GET", paths: "queues queues/detailed queues/*") { try $0.listQueues() },
+        routes("GET", paths: "queues/*/*") { try $0.showQueue(until: $0.engine.loop.now + .seconds(2)) },
+        routes("PUT", paths: "queues/*/*") { try $0.declareQueue() },
+        routes("DELETE", paths: "queues/*/*") { try $0.deleteQueue() },
+        routes("DELETE", paths: "queues/*/*/contents") {
+            try $0.perform(.purge(try $0.queue().name), outcome: .init(status: 204))
+        },
+        routes("POST", paths: "queues/*/*/get") { try $0.getMessages() },
+        routes("POST", paths: "queues/*/*/move") { try $0.moveMessages() },
+        routes("POST", paths: "exchanges/*/*/publish") { try $0.publish() },
     ]
 
     private static let routing: [[ApiRoute]] = [
-        routes("GET", "exchanges exchanges/*") { $0.respond(rows: try $0.virtualHosts().flatMap(\.exchangeObjects)) },
-        routes("GET", "exchanges/*/*") { try $0.showExchange() },
-        routes("PUT", "exchanges/*/*") { try $0.declareExchange() },
-        routes("DELETE", "exchanges/*/*") { try $0.deleteExchange() },
-        routes("GET", "bindings bindings/*") {
+        routes("GET", paths: "exchanges exchanges/*") {
+            $0.respond(rows: try $0.virtualHosts().flatMap(\.exchangeObjects))
+        },
+        routes("GET", paths: "exchanges/*/*") { try $0.showExchange() },
+        routes("PUT", paths: "exchanges/*/*") { try $0.declareExchange() },
+        routes("DELETE", paths: "exchanges/*/*") { try $0.deleteExchange() },
+        routes("GET", paths: "bindings bindings/*") {
             $0.respond(rows: try $0.virtualHosts().flatMap { host in host.allBindings.map(host.object) })
         },
-        routes("GET", "queues/*/*/bindings") { try $0.listBindings(to: .queue(try $0.queue().name)) },
-        routes("GET", "exchanges/*/*/bindings/destination") { try $0.listBindings(to: .exchange(try $0.exchangeName())) },
-        routes("GET", "exchanges/*/*/bindings/source") { try $0.listOutgoingBindings() },
-        routes("GET", "bindings/*/e/*/*/*") { $0.respond(rows: try $0.bindingsBetweenEnds().map(try $0.virtualHost().object)) },
-        routes("POST", "bindings/*/e/*/*/*") { try $0.bind() },
-        routes("GET", "bindings/*/e/*/*/*/*") { $0.respond(try $0.virtualHost().object($0.binding())) },
-        routes("DELETE", "bindings/*/e/*/*/*/*") { try $0.unbind() },
+        routes("GET", paths: "queues/*/*/bindings") { try $0.listBindings(to: .queue(try $0.queue().name)) },
+        routes("GET", paths: "exchanges/*/*/bindings/destination") {
+            try $0.listBindings(to: .exchange(try $0.exchangeName()))
+        },
+        routes("GET", paths: "exchanges/*/*/bindings/source") { try $0.listOutgoingBindings() },
+        routes("GET", paths: "bindings/*/e/*/*/*") {
+            $0.respond(rows: try $0.bindingsBetweenEndpoints().map(try $0.virtualHost().object))
+        },
+        routes("POST", paths: "bindings/*/e/*/*/*") { try $0.bind() },
+        routes("GET", paths: "bindings/*/e/*/*/*/*") { $0.respond(try $0.virtualHost().object($0.binding())) },
+        routes("DELETE", paths: "bindings/*/e/*/*/*/*") { try $0.unbind() },
     ]
 
     private static let clients: [[ApiRoute]] = [
-        routes("GET", "connections vhosts/*/connections") { try $0.listClients("connections") },
-        routes("GET", "channels vhosts/*/channels") { try $0.listClients("channels") },
-        routes("GET", "connections/username/*") { $0.listClients("connections", by: "user") },
-        routes("GET", "connections/*/channels") { $0.listClients("channels", by: "name") },
-        routes("GET", "connections/*") { $0.showConnection() },
-        routes("GET", "channels/*") { $0.showChannel() },
-        routes("GET", "consumers consumers/*") { try $0.listConsumers() },
-        routes("DELETE", "connections/username/*") { try $0.closeConnections(by: "user") },
-        routes("DELETE", "connections/*") { try $0.closeConnections(by: "name") },
+        routes("GET", paths: "connections vhosts/*/connections") { try $0.listClients("connections") },
+        routes("GET", paths: "channels vhosts/*/channels") { try $0.listClients("channels") },
+        routes("GET", paths: "connections/username/*") { $0.listClients("connections", by: "user") },
+        routes("GET", paths: "connections/*/channels") { $0.listClients("channels", by: "name") },
+        routes("GET", paths: "connections/*") { $0.showConnection() },
+        routes("GET", paths: "channels/*") { $0.showChannel() },
+        routes("GET", paths: "consumers consumers/*") { try $0.listConsumers() },
+        routes("DELETE", paths: "connections/username/*") { try $0.closeConnections(by: "user") },
+        routes("DELETE", paths: "connections/*") { try $0.closeConnections(by: "name") },
     ]
 
     private static let access: [[ApiRoute]] = [
-        routes("GET", "whoami") { $0.respond(["name": .text($0.caller.name), "tags": .array($0.caller.tags.map { .text($0) })]) },
-        routes("GET", "vhosts vhosts/*") { try $0.listHosts() },
-        routes("PUT", "vhosts/*", .administrator) { try $0.putHost() },
-        routes("DELETE", "vhosts/*", .administrator) { try $0.deleteHost() },
-        routes("GET", "users users/*", .administrator) { try $0.listUsers() },
-        routes("PUT", "users/*", .administrator) { try $0.putUser() },
-        routes("DELETE", "users/*", .administrator) { try $0.deleteUser() },
-        routes("GET", "users/*/permissions", .administrator) { $0.list(.rights, ofUser: $0.names[0]) },
-        routes("GET", "users/*/topic-permissions", .administrator) { $0.list(.topicRights, ofUser: $0.names[0]) },
-        routes("GET", "permissions vhosts/*/permissions", .administrator) { try $0.list(.rights) },
-        routes("GET", "topic-permissions vhosts/*/topic-permissions topic-permissions/*/*", .administrator) {
+        routes("GET", paths: "whoami") {
+            $0.respond(["name": .text($0.caller.name), "tags": .array($0.caller.tags.map { .text($0) })])
+        },
+        routes("GET", paths: "vhosts vhosts/*") { try $0.listHosts() },
+        routes("PUT", paths: "vhosts/*", role: .administrator) { try $0.putHost() },
+        routes("DELETE", paths: "vhosts/*", role: .administrator) { try $0.deleteHost() },
+        routes("GET", paths: "users users/*", role: .administrator) { try $0.listUsers() },
+        routes("PUT", paths: "users/*", role: .administrator) { try $0.putUser() },
+        routes("DELETE", paths: "users/*", role: .administrator) { try $0.deleteUser() },
+        routes("GET", paths: "users/*/permissions", role: .administrator) {
+            $0.list(.rights, ofUser: $0.pathParameters[0])
+        },
+        routes("GET", paths: "users/*/topic-permissions", role: .administrator) {
+            $0.list(.topicRights, ofUser: $0.pathParameters[0])
+        },
+        routes("GET", paths: "permissions vhosts/*/permissions", role: .administrator) { try $0.list(.rights) },
+        routes("GET", paths: "topic-permissions vhosts/*/topic-permissions topic-permissions/*/*", role: .administrator)
+        {
             try $0.list(.topicRights)
         },
-        routes("GET", "permissions/*/*", .administrator) { try $0.show(.rights) },
-        routes("PUT", "permissions/*/*", .administrator) { try $0.put(.rights) },
-        routes("PUT", "topic-permissions/*/*", .administrator) { try $0.put(.topicRights) },
-        routes("DELETE", "permissions/*/*", .administrator) { try $0.delete(.rights) },
-        routes("DELETE", "topic-permissions/*/* topic-permissions/*/*/*", .administrator) { try $0.delete(.topicRights) },
-        routes("GET", "policies policies/*") { try $0.list(.policy) },
-        routes("GET", "policies/*/*") { try $0.show(.policy) },
-        routes("PUT", "policies/*/*", .policymaker) { try $0.put(.policy) },
-        routes("DELETE", "policies/*/*", .policymaker) { try $0.delete(.policy) },
-        routes("GET", "operator-policies operator-policies/*") { try $0.list(.operatorPolicy) },
-        routes("GET", "operator-policies/*/*") { try $0.show(.operatorPolicy) },
-        routes("PUT", "operator-policies/*/*", .administrator) { try $0.put(.operatorPolicy) },
-        routes("DELETE", "operator-policies/*/*", .administrator) { try $0.delete(.operatorPolicy) },
+        routes("GET", paths: "permissions/*/*", role: .administrator) { try $0.show(.rights) },
+        routes("PUT", paths: "permissions/*/*", role: .administrator) { try $0.put(.rights) },
+        routes("PUT", paths: "topic-permissions/*/*", role: .administrator) { try $0.put(.topicRights) },
+        routes("DELETE", paths: "permissions/*/*", role: .administrator) { try $0.delete(.rights) },
+        routes("DELETE", paths: "topic-permissions/*/* topic-permissions/*/*/*", role: .administrator) {
+            try $0.delete(.topicRights)
+        },
+        routes("GET", paths: "policies policies/*") { try $0.list(.policy) },
+        routes("GET", paths: "policies/*/*") { try $0.show(.policy) },
+        routes("PUT", paths: "policies/*/*", role: .policymaker) { try $0.put(.policy) },
+        routes("DELETE", paths: "policies/*/*", role: .policymaker) { try $0.delete(.policy) },
+        routes("GET", paths: "operator-policies operator-policies/*") { try $0.list(.operatorPolicy) },
+        routes("GET", paths: "operator-policies/*/*") { try $0.show(.operatorPolicy) },
+        routes("PUT", paths: "operator-policies/*/*", role: .administrator) { try $0.put(.operatorPolicy) },
+        routes("DELETE", paths: "operator-policies/*/*", role: .administrator) { try $0.delete(.operatorPolicy) },
     ]
 
-    /// What Martlet has none of. Exporters ask for these lists.
-    private static let absent: [[ApiRoute]] = [
+    /// Unsupported features. Exporters request these lists, so they are returned empty.
+    private static let unsupported: [[ApiRoute]] = [
         routes(
             "GET",
-            "parameters parameters/* parameters/*/* global-parameters vhost-limits vhost-limits/* user-limits user-limits/* shovels shovels/*"
+            paths:
+                "parameters parameters/* parameters/*/* global-parameters vhost-limits vhost-limits/* user-limits user-limits/* shovels shovels/*"
                 + " federation-links federation-links/* feature-flags deprecated-features deprecated-features/used"
         ) { $0.respond(rows: []) },
-        routes("PUT", "parameters/*/*/* global-parameters/*") { _ in throw ManagementProblem.invalid(Import.noParameters) },
-        routes("PUT", "vhost-limits/*/* user-limits/*/*") { _ in throw ManagementProblem.invalid(Import.noLimits) },
+        routes("PUT", paths: "parameters/*/*/* global-parameters/*") { _ in
+            throw ManagementError.invalid(DefinitionsImport.noParameters)
+        },
+        routes("PUT", paths: "vhost-limits/*/* user-limits/*/*") { _ in
+            throw ManagementError.invalid(DefinitionsImport.noLimits)
+        },
     ]
 }

@@ -1,12 +1,12 @@
-// A client without a connection, with one channel: the management API declares, publishes and gets by it. So each check and each right is
-// that of a channel.
+// An in-process AMQP connection with one channel. The management API declares, publishes and gets through it, so the
+// usual validation and permission checks apply.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Bytes
 import Environment
 
-final class Errand {
+final class InternalChannel {
     /// A method that the broker has sent.
     struct Reply {
         let id: MethodId
@@ -15,53 +15,58 @@ final class Errand {
         var body: [UInt8] = []
     }
 
-    static let commitId = MethodId(90, 20)
-    private static let frameMax = 128 << 10
+    static let commitId = MethodId(90, methodId: 20)
+    private static let maxFrame = 128 << 10
 
-    /// Gives an error of the channel the words that a person needs.
-    var explain: (AmqpError) -> AmqpError = { $0 }
-    private let host: AmqpHost
+    /// Rewords a channel error for the API user.
+    var mapError: (AmqpError) -> AmqpError = { $0 }
+    private let engine: AmqpEngine
     private let fail: (any Error) -> Void
-    private var client: AmqpClient?
-    private var frames = FrameReader(frameMax: .max)
+    private var client: AmqpConnectionState?
+    private var frames = FrameReader(maxFrame: .max)
     private var replies: [Reply] = []
     private var awaiting: (id: MethodId, then: ([Reply]) throws -> Void)?
 
-    /// After `fail` the errand does nothing more. Its owner must call `end`.
-    init(_ terms: ClientTerms, _ host: AmqpHost, fail: @escaping (any Error) -> Void) {
-        var terms = terms
-        (terms.frameMax, terms.channelsMax, self.host, self.fail) = (Errand.frameMax, 1, host, fail)
-        let made = AmqpClient(id: 1 << 63 | UInt64(host.nextSerial()), terms, host) { [weak self] output in
-            // The host hands out at the end of a step.
-            host.loop.runNext { self?.take(output) }
+    /// After calling `fail` the channel does nothing more. Its owner must call `end`.
+    init(_ parameters: ConnectionParameters, engine: AmqpEngine, fail: @escaping (any Error) -> Void) {
+        var parameters = parameters
+        parameters.maxFrame = InternalChannel.maxFrame
+        parameters.maxChannels = 1
+        self.engine = engine
+        self.fail = fail
+        let created = AmqpConnectionState(
+            id: 1 << 63 | UInt64(engine.nextSerial()), parameters: parameters, engine: engine
+        ) { [weak self] output in
+            // Defer, because the engine emits output while it is finishing a step.
+            engine.loop.runNext { self?.handleOutput(output) }
         }
-        client = made
-        host.add(made)
-        made.receive([Errand.command(.openChannel)])
+        client = created
+        engine.add(created)
+        created.receive([InternalChannel.command(.openChannel)])
     }
 
-    static func command(_ kind: ClientMethod.Kind, _ content: Command.Content? = nil) -> Command {
-        // Only the responses and errors of these are looked for.
+    static func command(_ kind: ClientMethod.Kind, content: Command.Content? = nil) -> Command {
+        // Only these methods need real IDs, to match their responses and errors.
         let id: MethodId =
             switch kind {
-            case .qos: MethodId(60, 10)
-            case .closeChannel: MethodId(20, 40)
+            case .qos: MethodId(60, methodId: 10)
+            case .closeChannel: MethodId(20, methodId: 40)
             case .commit: commitId
-            default: MethodId(0, 0)
+            default: MethodId(0, methodId: 0)
             }
-        return Command(channel: 1, method: ClientMethod(id, kind), content: content, byteCount: 0)
+        return Command(channel: 1, method: ClientMethod(id, kind: kind), content: content, byteCount: 0)
     }
 
-    /// `then` gets what the broker has sent, when all commands are done.
-    func run(_ commands: [Command], then: @escaping ([Reply]) throws -> Void) {
-        awaiting = (MethodId(60, 11), then)
-        client?.receive(commands + [Errand.command(.qos(size: 0, count: 0, isGlobal: false))])
+    /// Runs the commands and reports the broker's replies. A trailing basic.qos marks their end.
+    func run(_ commands: [Command], completion: @escaping ([Reply]) throws -> Void) {
+        awaiting = (MethodId(60, methodId: 11), completion)
+        client?.receive(commands + [InternalChannel.command(.qos(size: 0, count: 0, isGlobal: false))])
     }
 
-    /// `then` runs when others see what the errand has done, and what it has held is back.
-    func close(then: @escaping () -> Void) {
-        awaiting = (MethodId(20, 41), { _ in then() })
-        client?.receive([Errand.command(.closeChannel)])
+    /// Calls back once the channel's effects are visible and its unacked messages are requeued.
+    func close(completion: @escaping () -> Void) {
+        awaiting = (MethodId(20, methodId: 41), { _ in completion() })
+        client?.receive([InternalChannel.command(.closeChannel)])
     }
 
     func end() {
@@ -69,15 +74,17 @@ final class Errand {
         client.take()?.end()
     }
 
-    private func take(_ output: ClientOutput) {
-        guard let client, !host.isClosed else { return }
+    private func handleOutput(_ output: ClientOutput) {
+        guard let client, !engine.isClosed else { return }
         do {
             if case .failed(let error) = output.end { throw error }
-            for case .bytes(var bytes) in output.pieces { while let frame = try frames.next(from: &bytes) { try read(frame) } }
-            client.countSent(output.pieces.reduce(0) { $0 + $1.count })
-            guard let (id, then) = awaiting, let end = replies.firstIndex(where: { $0.id == id }) else { return }
+            for case .bytes(var bytes) in output.chunks {
+                while let frame = try frames.next(from: &bytes) { try read(frame) }
+            }
+            client.countSent(output.chunks.reduce(0) { $0 + $1.count })
+            guard let (id, completion) = awaiting, let end = replies.firstIndex(where: { $0.id == id }) else { return }
             awaiting = nil
-            try then(Array(exchange(&replies, with: [])[..<end].filter { $0.id != MethodId(20, 11) }))
+            try completion(Array(exchange(&replies, with: [])[..<end].filter { $0.id != MethodId(20, methodId: 11) }))
         } catch {
             fail(error)
         }
@@ -90,11 +97,14 @@ final class Errand {
         case .body: replies[replies.count - 1].body += frame.payload.array
         case .method:
             var fields = FieldReader(frame.payload)
-            let id = MethodId(try fields.integer(), try fields.integer())
-            guard id == MethodId(20, 40) else { return replies.append(Reply(id: id, fields: fields)) }
-            let (code, text) = (AmqpError.Code(rawValue: try fields.integer()), try fields.name().description)
-            let method = MethodId(try fields.integer(), try fields.integer())
-            throw explain(AmqpError(code ?? .preconditionFailed, String(text.drop { $0 != "-" }.dropFirst(2))).at(method))
+            let id = MethodId(try fields.integer(), methodId: try fields.integer())
+            guard id == MethodId(20, methodId: 40) else { return replies.append(Reply(id: id, fields: fields)) }
+            let code = AmqpError.Code(rawValue: try fields.integer())
+            let text = try fields.name().description
+            let method = MethodId(try fields.integer(), methodId: try fields.integer())
+            throw mapError(
+                AmqpError(code ?? .preconditionFailed, explanation: String(text.drop { $0 != "-" }.dropFirst(2))).at(
+                    method))
         }
     }
 }

@@ -1,79 +1,84 @@
-// Takes a file of `rabbitmqctl export_definitions`. Each of its objects is a step: a request of the management API, with what that will do.
-// Nothing is deleted, and no queue or exchange is changed. With `?plan=true` the steps are only listed.
+// Imports a `rabbitmqctl export_definitions` file. Each object becomes a step: a management API request and its
+// expected effect. Nothing is deleted, and existing queues and exchanges are not changed. `?plan=true` only lists the
+// steps.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Environment
 
-final class Import {
+final class DefinitionsImport {
     static let noParameters = "Martlet has no shovels, federation or other parameters"
-    static let noLimits = "Martlet has no limits for virtual hosts and users; see max.connections and max.connections.per.ip"
+    static let noLimits =
+        "Martlet has no limits for virtual hosts and users; see max.connections and max.connections.per.ip"
 
     private enum Action: String {
         case create, change
-        /// It is there, as the file has it.
+        /// The object already exists and matches.
         case keep
-        /// It means nothing to clients.
+        /// The object is irrelevant to clients.
         case ignore
-        /// It has no counterpart, or contradicts what is there.
+        /// The object is unsupported or conflicts with an existing one.
         case skip
         case fail
     }
 
     private struct Step {
-        let list: Name
-        /// The place in its list; -1 for a virtual host that the file only uses.
+        let list: ShortString
+        /// The index in its list, or -1 for a virtual host that the file references but does not define.
         let index: Int
-        var host: Name = ""
+        var host: ShortString = ""
         var title = ""
         var action = Action.skip
         var note = ""
         var method = "PUT"
-        var path: [Name] = []
+        var path: [ShortString] = []
         var body: FieldTable = [:]
     }
 
-    /// In the order in which they are done.
-    private static let lists: [Name] = [
-        "vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues",
+    /// In import order.
+    private static let lists: [ShortString] = [
+        "vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies",
+        "exchanges", "queues",
         "bindings",
     ]
-    private static let runningMax = 16
-    private static let plannedPerTurn = 100
+    private static let maxRunning = 16
+    private static let plannedPerIteration = 100
 
     private let call: ApiCall
     private var steps: [Step] = []
     /// The queues and exchanges that earlier steps make.
-    private var planned: [Name: Set<Destination>] = [:]
-    /// Stand for the virtual hosts that have no definitions yet.
-    private var emptyHosts: [Name: VirtualHost] = [:]
+    private var planned: [ShortString: Set<Destination>] = [:]
+    /// Placeholders for virtual hosts without definitions.
+    private var emptyHosts: [ShortString: VirtualHost] = [:]
     private var nextIndex = 0
     private var runningCount = 0
 
     init(_ call: ApiCall) { self.call = call }
 
-    private var table: DefinitionTable { call.host.table }
+    private var table: DefinitionTable { call.engine.table }
 
     func start() throws {
-        guard Import.lists.contains(where: { call.body[$0] != nil }) else {
-            throw ManagementProblem.invalid("these are no definitions: expected lists such as queues, exchanges, users and vhosts")
+        guard DefinitionsImport.lists.contains(where: { call.body[$0] != nil }) else {
+            throw ManagementError.invalid(
+                "these are no definitions: expected lists such as queues, exchanges, users and vhosts")
         }
-        var objects: [(list: Name, index: Int, value: FieldValue)] = []
-        for list in Import.lists {
+        var objects: [(list: ShortString, index: Int, value: FieldValue)] = []
+        for list in DefinitionsImport.lists {
             guard case .array(let values) = call.body[list].flatMap({ $0 == .void ? nil : $0 }) ?? .array([]) else {
-                throw ManagementProblem.invalid("'\(list)' must be an array of objects")
+                throw ManagementError.invalid("'\(list)' must be an array of objects")
             }
             objects += values.enumerated().map { (list, $0, $1) }
         }
         plan(objects[...])
     }
 
-    /// Others have their turns in between.
-    private func plan(_ objects: ArraySlice<(list: Name, index: Int, value: FieldValue)>) {
-        steps += objects.prefix(Import.plannedPerTurn).map(step)
-        guard objects.count <= Import.plannedPerTurn else {
-            return _ = call.host.after(.zero) { [self] in plan(objects.dropFirst(Import.plannedPerTurn)) }
+    /// Plans in batches, yielding the event loop between them.
+    private func plan(_ objects: ArraySlice<(list: ShortString, index: Int, value: FieldValue)>) {
+        steps += objects.prefix(DefinitionsImport.plannedPerIteration).map(step)
+        guard objects.count <= DefinitionsImport.plannedPerIteration else {
+            _ = call.engine.after(.zero) { [self] in plan(objects.dropFirst(DefinitionsImport.plannedPerIteration)) }
+            return
         }
         let named = Set(steps.filter { $0.list == "vhosts" && $0.action != .skip }.map(\.title))
         let used = Set(steps.filter { $0.action == .create && !$0.host.isEmpty }.map(\.host))
@@ -82,24 +87,26 @@ final class Import {
         }
         steps.insert(
             contentsOf: missing.map {
-                step("vhosts", -1, .table(["name": .text($0), "metadata": call.body["metadata"] ?? .void]))
+                step(
+                    "vhosts", index: -1, value: .table(["name": .text($0), "metadata": call.body["metadata"] ?? .void]))
             }, at: 0)
         if call.query["plan"] == "true" { call.respond(rows: rows) } else { proceed() }
     }
 
     // MARK: The plan
 
-    private func step(_ list: Name, _ index: Int, _ value: FieldValue) -> Step {
+    private func step(_ list: ShortString, index: Int, value: FieldValue) -> Step {
         var step = Step(list: list, index: index, body: value.table ?? [:])
         step.title = (step.body["name"] ?? step.body["user"])?.string ?? "number \(index + 1)"
         do {
-            guard value.table != nil else { throw ManagementProblem.invalid("expected an object") }
+            guard value.table != nil else { throw ManagementError.invalid("expected an object") }
             if !["vhosts", "users", "global_parameters"].contains(list) {
-                step.host = try call.names.first ?? step.body.name("vhost", else: "/")
+                step.host = try call.pathParameters.first ?? step.body.name("vhost", else: "/")
             }
             try plan(&step)
         } catch {
-            (step.action, step.note) = (.skip, ManagementProblem.of(error).reason)
+            step.action = .skip
+            step.note = ManagementError.of(error).reason
         }
         return step
     }
@@ -108,97 +115,114 @@ final class Import {
         let object = step.body
         // Every stock RabbitMQ export has guest as an administrator. It must not gain anything on a secured node.
         let user =
-            step.list == "users" ? object["name"] : ["permissions", "topic_permissions"].contains(step.list) ? object["user"] : nil
+            step.list == "users"
+            ? object["name"] : ["permissions", "topic_permissions"].contains(step.list) ? object["user"] : nil
         if user?.name == "guest", [.disabled, .legacy].contains(call.accounts.guestAccess) {
-            throw ManagementProblem.invalid("a secured node does not import guest; set martlet.amqp.default.user=guest to keep it")
+            throw ManagementError.invalid(
+                "a secured node does not import guest; set martlet.amqp.default.user=guest to keep it")
         }
         switch step.list {
         case "vhosts":
             if object["limits"].map({ !$0.items.isEmpty || $0.table?.fields.isEmpty == false }) ?? false {
-                step.note = Import.noLimits
+                step.note = DefinitionsImport.noLimits
             }
-            try planStored(&step, DefinitionKey(.host, object.name("name")), at: "vhosts")
+            try planStored(&step, key: DefinitionKey(.host, host: object.name("name")), at: "vhosts")
         case "users": try planUser(&step)
-        case "permissions": try planStored(&step, DefinitionKey(.rights, step.host, object.name("user")), at: "permissions")
+        case "permissions":
+            try planStored(
+                &step, key: DefinitionKey(.rights, host: step.host, name: object.name("user")), at: "permissions")
         case "topic_permissions":
             step.title += " at \(try object.name("exchange"))"
             try planStored(
-                &step, DefinitionKey(.topicRights, step.host, object.name("user"), object.name("exchange")), at: "topic-permissions"
+                &step,
+                key: DefinitionKey(
+                    .topicRights, host: step.host, name: object.name("user"), exchange: object.name("exchange")),
+                at: "topic-permissions"
             )
         case "global_parameters":
-            guard ["cluster_name", "internal_cluster_id", "cluster_tags", "imported_definition_hash"].contains(step.title) else {
-                throw ManagementProblem.invalid(Import.noParameters)
+            guard
+                ["cluster_name", "internal_cluster_id", "cluster_tags", "imported_definition_hash"].contains(step.title)
+            else {
+                throw ManagementError.invalid(DefinitionsImport.noParameters)
             }
-            (step.action, step.note) = (.ignore, "it describes the cluster of RabbitMQ")
+            step.action = .ignore
+            step.note = "it describes the cluster of RabbitMQ"
         case "parameters":
             let component = try object.text("component")
             step.title = "\(component) \(step.title)"
             guard component == "operator_policy" else {
-                throw ManagementProblem.invalid(component == "vhost-limits" ? Import.noLimits : Import.noParameters)
+                throw ManagementError.invalid(
+                    component == "vhost-limits" ? DefinitionsImport.noLimits : DefinitionsImport.noParameters)
             }
             step.body = try object.object("value")
-            try planPolicy(&step, DefinitionKey(.operatorPolicy, step.host, object.name("name")), at: "operator-policies")
-        case "policies": try planPolicy(&step, DefinitionKey(.policy, step.host, object.name("name")), at: "policies")
+            try planPolicy(
+                &step, key: DefinitionKey(.operatorPolicy, host: step.host, name: object.name("name")),
+                at: "operator-policies")
+        case "policies":
+            try planPolicy(
+                &step, key: DefinitionKey(.policy, host: step.host, name: object.name("name")), at: "policies")
         case "exchanges": try planExchange(&step)
         case "queues": try planQueue(&step)
         default: try planBinding(&step)
         }
     }
 
-    private func planStored(_ step: inout Step, _ key: DefinitionKey, at path: Name) throws {
+    private func planStored(_ step: inout Step, key: DefinitionKey, at path: ShortString) throws {
         let fields =
             key.kind == .user
-            ? try call.definition(ofUser: key.name, step.body, keepsPassword: true)
+            ? try call.definition(ofUser: key.name, object: step.body, keepsPassword: true)
             : try StoredObject.value(key.kind, of: step.body)
-        let (value, known) = (fields.text, table.value(key.text))
+        let value = fields.text
+        let known = table.value(key.text)
         step.path = [path] + (key.kind == .user ? [] : [key.host]) + key.names.prefix(1)
-        let isThere = key.kind == .host && call.accounts.exists(host: key.host)
+        let exists = key.kind == .host && call.accounts.exists(host: key.host)
         step.action =
-            known == value ? .keep : known != nil ? .change : !isThere ? .create : step.body.saysNothingOfItsHost ? .keep : .change
+            known == value
+            ? .keep : known != nil ? .change : !exists ? .create : step.body.hasDefaultHostMetadata ? .keep : .change
     }
 
     private func planUser(_ step: inout Step) throws {
         let name = try step.body.name("name")
-        if step.body["limits"]?.table?.fields.isEmpty == false { step.note = Import.noLimits }
+        if step.body["limits"]?.table?.fields.isEmpty == false { step.note = DefinitionsImport.noLimits }
         if call.accounts.hasFixedPassword(name) {
-            (step.body, step.note) = (
-                step.body.without("password", "password_hash"), "it keeps the password that it has here"
-            )
+            step.body = step.body.without("password", "password_hash")
+            step.note = "it keeps the password that it has here"
         }
         if call.accounts.isDefault(name), step.body["password_hash"]?.string == "" {
             step.note = "it is the default user, and keeps its password: martlet.amqp.default.user turns it off"
         }
-        try planStored(&step, DefinitionKey(.user, "", name), at: "users")
+        try planStored(&step, key: DefinitionKey(.user, host: "", name: name), at: "users")
     }
 
-    /// The policy goes without the keys that Martlet does not know.
-    private func planPolicy(_ step: inout Step, _ key: DefinitionKey, at path: Name) throws {
+    /// Drops unsupported keys from the policy.
+    private func planPolicy(_ step: inout Step, key: DefinitionKey, at path: ShortString) throws {
         let fields = try step.body.object("definition").fields
-        let unknown = fields.filter { !Policy.knows($0.name) }.map { "'\($0.name)'" }.joined(separator: ", ")
-        guard fields.isEmpty || fields.contains(where: { Policy.knows($0.name) }) else {
-            throw ManagementProblem.invalid("Martlet has no \(unknown)")
+        let unknown = fields.filter { !Policy.isKnownKey($0.name) }.map { "'\($0.name)'" }.joined(separator: ", ")
+        guard fields.isEmpty || fields.contains(where: { Policy.isKnownKey($0.name) }) else {
+            throw ManagementError.invalid("Martlet has no \(unknown)")
         }
         if !unknown.isEmpty { step.note = "without \(unknown), which Martlet does not have" }
-        step.body["definition"] = .table(FieldTable(fields.filter { Policy.knows($0.name) }))
-        try planStored(&step, key, at: path)
+        step.body["definition"] = .table(FieldTable(fields.filter { Policy.isKnownKey($0.name) }))
+        try planStored(&step, key: key, at: path)
     }
 
-    private func home(_ name: Name) -> VirtualHost {
+    private func home(_ name: ShortString) -> VirtualHost {
         if let known = table.hosts[name] ?? emptyHosts[name] { return known }
-        let made = VirtualHost(name)
-        emptyHosts[name] = made
-        return made
+        let created = VirtualHost(name)
+        emptyHosts[name] = created
+        return created
     }
 
     private func planExchange(_ step: inout Step) throws {
-        let (declaration, home) = (
-            try ApiCall.exchangeDeclaration(step.body.name("name"), in: step.host, step.body), home(step.host)
-        )
+        let declaration = try ApiCall.exchangeDeclaration(step.body.name("name"), in: step.host, object: step.body)
+        let home = home(step.host)
         guard !declaration.name.isEmpty, !declaration.name.hasPrefix("amq.") else {
-            return (step.action, step.note) = (.ignore, "the broker makes those whose names begin with amq.")
+            step.action = .ignore
+            step.note = "the broker makes those whose names begin with amq."
+            return
         }
         _ = try Exchange(declaration)
-        if let known = home.exchanges[declaration.name] { try home.requireEqual(declaration, known) }
+        if let known = home.exchanges[declaration.name] { try home.requireEqual(declaration, exchange: known) }
         (step.action, step.path) = (
             home.exchanges[declaration.name] == nil ? .create : .keep, ["exchanges", step.host, declaration.name]
         )
@@ -206,13 +230,18 @@ final class Import {
     }
 
     private func planQueue(_ step: inout Step) throws {
-        let (given, home) = (try ApiCall.queueDeclaration(step.body.name("name"), in: step.host, step.body), home(step.host))
-        let declaration = home.withUsualType(given)
+        let given = try ApiCall.queueDeclaration(step.body.name("name"), in: step.host, object: step.body)
+        let home = home(step.host)
+        let declaration = home.withDefaultType(given)
         guard !declaration.isTemporary, !declaration.name.hasPrefix("amq.") else {
-            return (step.action, step.note) = (.ignore, "it is temporary: its client declares it")
+            step.action = .ignore
+            step.note = "it is temporary: its client declares it"
+            return
         }
         let settings = try QueueSettings(declared: declaration, isNamed: true)
-        if let known = home.queues[declaration.name] { try home.requireEqual(declaration, settings.kind, known) }
+        if let known = home.queues[declaration.name] {
+            try home.requireEqual(declaration, kind: settings.kind, queue: known)
+        }
         (step.action, step.path) = (
             home.queues[declaration.name] == nil ? .create : .keep, ["queues", step.host, declaration.name]
         )
@@ -220,23 +249,31 @@ final class Import {
     }
 
     private func planBinding(_ step: inout Step) throws {
-        let (object, home) = (step.body, home(step.host))
-        let (source, name, type) = (
-            try object.name("source"), try object.name("destination"), try object.text("destination_type", else: "queue")
-        )
+        let object = step.body
+        let home = home(step.host)
+        let source = try object.name("source")
+        let name = try object.name("destination")
+        let type = try object.text("destination_type", else: "queue")
         let key = try object.name("routing_key", else: "")
         step.title = "\(source) to \(name)" + (key.isEmpty ? "" : " by \(key)")
         guard ["queue", "exchange"].contains(type) else {
-            throw ManagementProblem.invalid("destination_type must be queue or exchange")
+            throw ManagementError.invalid("destination_type must be queue or exchange")
         }
-        guard !source.isEmpty else { return (step.action, step.note) = (.ignore, "each queue has it") }
+        guard !source.isEmpty else {
+            step.action = .ignore
+            step.note = "each queue has it"
+            return
+        }
         let destination: Destination = type == "queue" ? .queue(name) : .exchange(name)
-        for (end, title) in [(Destination.exchange(source), "exchange '\(source)'"), (destination, "\(type) '\(name)'")]
+        for (end, title) in [
+            (Destination.exchange(source), "exchange '\(source)'"), (destination, "\(type) '\(name)'"),
+        ]
         where home.id(of: end) == nil && planned[step.host]?.contains(end) != true {
-            throw ManagementProblem.invalid("there will be no \(title)")
+            throw ManagementError.invalid("there will be no \(title)")
         }
         let binding = Binding(
-            BindingDeclaration(destination: destination, source: source, key: key, arguments: try object.object("arguments")))
+            BindingDeclaration(
+                destination: destination, source: source, key: key, arguments: try object.object("arguments")))
         (step.method, step.path) = ("POST", ["bindings", step.host, "e", source, type == "queue" ? "q" : "e", name])
         step.action = home.exchanges[source]?.has(binding) ?? false ? .keep : .create
     }
@@ -250,22 +287,29 @@ final class Import {
         }
     }
 
-    // MARK: Doing it
+    // MARK: Execution
 
-    /// The steps of one list run beside each other.
+    /// Steps from the same list run concurrently.
     private func proceed() {
-        while nextIndex < steps.count, runningCount < Import.runningMax {
+        while nextIndex < steps.count, runningCount < DefinitionsImport.maxRunning {
             guard runningCount == 0 || steps[nextIndex].list == steps[nextIndex - 1].list else { return }
-            let (index, step) = (nextIndex, steps[nextIndex])
+            let index = nextIndex
+            let step = steps[nextIndex]
             nextIndex += 1
             guard step.action == .create || step.action == .change else { continue }
             runningCount += 1
-            ApiCall(step.method, query: ["imported": "true"], body: step.body, by: ApiUser(mayChange: true), call.host).start(
+            ApiCall(
+                step.method, query: ["imported": "true"], body: step.body, by: ApiUser(mayChange: true),
+                engine: call.engine
+            ).start(
                 step.path.map(\.bytes)
             ) {
                 [self] result in
-                if case .failure(let problem) = result { (steps[index].action, steps[index].note) = (.fail, problem.reason) }
-                call.host.after(.zero) { [self] in
+                if case .failure(let problem) = result {
+                    steps[index].action = .fail
+                    steps[index].note = problem.reason
+                }
+                call.engine.after(.zero) { [self] in
                     runningCount -= 1
                     proceed()
                 }
@@ -274,19 +318,20 @@ final class Import {
         if nextIndex == steps.count, runningCount == 0 { call.attempt(finish) }
     }
 
-    /// With `?report=true` the response lists the steps. Else one that was not done is an error, so that no tool passes over it.
+    /// With `?report=true` the response lists the steps. Otherwise a skipped or failed step is an error, so that tools
+    /// cannot miss it.
     private func finish() throws {
         guard call.query["report"] != "true" else { return call.respond(rows: rows) }
         let open = steps.filter { $0.action == .skip || $0.action == .fail }
         guard !open.isEmpty else { return call.respond(isNew: false) }
         let texts = open.prefix(20).map { "\($0.list) '\($0.title)': \($0.note)" }
-        throw ManagementProblem.invalid("all is imported but \(open.count): \(texts.joined(separator: "; "))")
+        throw ManagementError.invalid("all is imported but \(open.count): \(texts.joined(separator: "; "))")
     }
 }
 
 extension FieldTable {
-    /// Whether an object of a virtual host has only what every one has.
-    fileprivate var saysNothingOfItsHost: Bool {
+    /// Whether a virtual host object has only default values.
+    fileprivate var hasDefaultHostMetadata: Bool {
         (try? StoredObject.value(.host, of: self) == StoredObject.value(.host, of: [:])) ?? false
     }
 }

@@ -1,46 +1,52 @@
-// A request of RabbitMQ's management API, whether it has come by HTTP or through a connection of Kafka's protocol.
+// Request, response, error and caller types of the RabbitMQ management API, which is served over HTTP and Kafka
+// connections.
 
 package import Bytes
 
 package struct ManagementRequest: Sendable {
-    /// In capitals.
+    /// The HTTP method, in uppercase.
     let method: String
-    /// What follows `/api`.
+    /// The path segments after `/api`.
     let path: [[UInt8]]
     let query: [String: String]
     let body: ByteSlice
-    /// What a client shall learn of the end of its connection.
+    /// The reason sent to a client whose connection this request closes.
     package var reason: String?
 
-    /// `target` is the path behind `/api/` and the query, as an address has them.
+    /// `target` is the URL-encoded path after `/api/`, including the query.
     package init(method: String, target: String, body: ByteSlice) {
         let halves = target.utf8.split(separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false)
         var parts = halves[0].split(separator: UInt8(ascii: "/"), maxSplits: 16, omittingEmptySubsequences: false)
         if parts.last?.isEmpty ?? false { parts.removeLast() }
         let pairs = (halves.dropFirst().first?.split(separator: UInt8(ascii: "&"), maxSplits: 64) ?? []).map { pair in
-            let sides = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false).map { side in
+            let sides = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false).map {
+                side in
                 String(decoding: DefinitionKey.unescaped(Substring(side).replacing("+", with: " ").utf8), as: UTF8.self)
             }
             return (sides[0], sides.count > 1 ? sides[1] : "")
         }
-        (self.method, path, self.body) = (method, parts.map(DefinitionKey.unescaped), body)
+        self.method = method
+        path = parts.map(DefinitionKey.unescaped)
+        self.body = body
         query = Dictionary(pairs) { first, _ in first }
     }
 
     /// The path in its canonical encoding, with each part cut to the longest valid name.
-    var auditedPath: String { "/api/" + path.map { DefinitionKey.escaped(Array($0.prefix(255))) }.joined(separator: "/") }
+    var auditedPath: String {
+        "/api/" + path.map { DefinitionKey.escaped(Array($0.prefix(255))) }.joined(separator: "/")
+    }
 }
 
 package struct ManagementResponse: Sendable {
     package var status: Int
     /// JSON, or nothing.
     package var body: [UInt8] = []
-    /// Where a new binding is.
+    /// The `Location` header for a new binding.
     package var location: String?
 }
 
-/// Why a request is not done, with RabbitMQ's status and words.
-package struct ManagementProblem: Error {
+/// A failed request, with RabbitMQ's status code and wording.
+package struct ManagementError: Error {
     private var status: Int
     private var error: String
     var reason: String
@@ -49,7 +55,9 @@ package struct ManagementProblem: Error {
     static func missing(_ reason: String) -> Self { Self(status: 404, error: "Object Not Found", reason: reason) }
     static func wrongMethod(_ reason: String) -> Self { Self(status: 405, error: "method_not_allowed", reason: reason) }
     package static func refused(_ reason: String) -> Self { Self(status: 401, error: "not_authorized", reason: reason) }
-    package static func unavailable(_ reason: String) -> Self { Self(status: 503, error: "service_unavailable", reason: reason) }
+    package static func unavailable(_ reason: String) -> Self {
+        Self(status: 503, error: "service_unavailable", reason: reason)
+    }
 
     static func of(_ error: any Error) -> Self {
         guard let error = error as? AmqpError else { return error as? Self ?? .invalid("\(error)") }
@@ -61,33 +69,36 @@ package struct ManagementProblem: Error {
         }
     }
 
-    /// Programs compare the reason of a 404, so that the text for people is its detail.
+    /// Tools match on a 404's `reason`, so the explanation goes in `detail`.
     package var response: ManagementResponse {
-        let texts = [("error", error)] + (status == 404 ? [("reason", "Not Found"), ("detail", reason)] : [("reason", reason)])
+        let texts =
+            [("error", error)] + (status == 404 ? [("reason", "Not Found"), ("detail", reason)] : [("reason", reason)])
         return ManagementResponse(status: status, body: Array(Json.object(texts.map { ($0, .string($1)) }).text.utf8))
     }
 }
 
-/// Who asks.
+/// The caller of a management API request.
 package struct ApiUser: Sendable {
-    /// What the tags of RabbitMQ allow. Each role may do what `management` may, and an administrator all.
+    /// RabbitMQ's user tags. Every role includes `management`, and `administrator` includes all.
     enum Role: String, CaseIterable {
         case management, policymaker, monitoring, administrator
     }
 
-    /// Empty for a client of Kafka's protocol, which has all rights in all virtual hosts.
-    var name: Name = ""
+    /// Empty for a Kafka client, which has all permissions in all virtual hosts.
+    var name: ShortString = ""
     var tags: [String]
     var isTrusted = true
     /// Nil for a Kafka client, whose request the authorizer has audited.
     var audit: AmqpAudit?
 
-    /// A client of Kafka's protocol. It reads all but the hashes of passwords.
+    /// A Kafka client. Without `mayChange` it can read everything except password hashes.
     package init(mayChange: Bool) { tags = [mayChange ? Role.administrator.rawValue : Role.monitoring.rawValue] }
 
-    init(_ name: Name, _ accounts: Accounts, audit: AmqpAudit) {
+    init(_ name: ShortString, accounts: Accounts, audit: AmqpAudit) {
         self.audit = audit
-        (self.name, tags, isTrusted) = (name, accounts.tags(of: name), accounts.isTrusted(name))
+        self.name = name
+        tags = accounts.tags(of: name)
+        isTrusted = accounts.isTrusted(name)
     }
 
     func has(_ role: Role) -> Bool {

@@ -1,4 +1,4 @@
-// Counts with their rates. No timer runs for them: a step of five seconds ends with the first use after it.
+// Counters with rates. They need no timer: the five-second window advances on the next use.
 
 import Basics
 
@@ -6,27 +6,29 @@ struct Meter {
     private static let step: Int64 = 5_000_000_000
 
     private(set) var count = 0
-    /// The number of the present step, and the counts at its beginning and at that of the step before.
-    private var present: Int64 = 0
-    private var before = (present: 0, former: 0)
+    /// The current window's index. `startCounts` has the counts at the start of this window and the previous one.
+    private var currentWindow: Int64 = 0
+    private var startCounts = (present: 0, former: 0)
 
     mutating func add(_ added: Int, at now: Instant) {
-        if case let step = now.nanoseconds / Meter.step, step != present {
-            (before, present) = ((count, step == present + 1 ? before.present : count), step)
+        if case let step = now.nanoseconds / Meter.step, step != currentWindow {
+            startCounts = (count, step == currentWindow + 1 ? startCounts.present : count)
+            currentWindow = step
         }
         count += added
     }
 
-    /// The fields `NAME` and `NAME_details` with what has come each second, in the last five to ten.
+    /// The fields `NAME` and `NAME_details`, with the per-second rate over the last five to ten seconds.
     func fields(_ name: String, at now: Instant) -> FieldTable {
         var meter = self
         meter.add(0, at: now)
         let seconds = Double(Meter.step + now.nanoseconds % Meter.step) / 1e9
-        return .measure(name, count, rate: (Double(count - meter.before.former) / seconds * 10).rounded() / 10)
+        return .measure(
+            name, count: count, rate: (Double(count - meter.startCounts.former) / seconds * 10).rounded() / 10)
     }
 }
 
-/// What has happened in a queue since this broker leads it.
+/// A queue's message counters since this broker became its leader.
 final class QueueTraffic {
     var published = Meter()
     var delivered = Meter()
@@ -39,18 +41,19 @@ final class QueueTraffic {
 }
 
 extension FieldTable {
-    static func measure(_ name: String, _ count: Int, rate: Double) -> FieldTable {
-        [Name(name.utf8): .long(count), Name("\(name)_details".utf8): .table(["rate": .double(rate)])]
+    static func measure(_ name: String, count: Int, rate: Double) -> FieldTable {
+        [ShortString(name.utf8): .long(count), ShortString("\(name)_details".utf8): .table(["rate": .double(rate)])]
     }
 
-    func count(_ name: String) -> Int { self[Name(name.utf8)]?.number ?? 0 }
-    func rate(_ name: String) -> Double { self[Name("\(name)_details".utf8)]?.table?["rate"]?.double ?? 0 }
+    func count(_ name: String) -> Int { self[ShortString(name.utf8)]?.number ?? 0 }
+    func rate(_ name: String) -> Double { self[ShortString("\(name)_details".utf8)]?.table?["rate"]?.double ?? 0 }
 
     /// The sums of measures in several tables.
     static func sum(_ names: [String], of tables: [FieldTable]) -> FieldTable {
         names.reduce([:]) { all, name in
             let rate = tables.reduce(0) { $0 + $1.rate(name) }
-            return all + .measure(name, tables.reduce(0) { $0 &+ $1.count(name) }, rate: (rate * 10).rounded() / 10)
+            return all
+                + .measure(name, count: tables.reduce(0) { $0 &+ $1.count(name) }, rate: (rate * 10).rounded() / 10)
         }
     }
 }

@@ -1,73 +1,86 @@
-// What the query of a request chooses of a list: by name, in an order, a page, and some columns. Any thread may call.
+// Applies the management API's query parameters to a list: name filter, sorting, pagination and columns. Thread-safe.
 
 import Patterns
 
 struct Selection {
-    private static let pageSizeMax = 500
-    private static let columnsMax = 200
+    private static let maxPageSize = 500
+    private static let maxColumns = 200
 
     let query: [String: String]
 
     func apply(to value: FieldValue, hasLists: Bool) throws -> FieldValue {
         if hasLists, let fields = value.table?.fields {
             let lists = fields.map {
-                $0.value.items.isEmpty ? $0 : .init(name: $0.name, value: .list(sorted($0.value.items.compactMap(\.table))))
+                $0.value.items.isEmpty
+                    ? $0 : .init(name: $0.name, value: .list(sorted($0.value.items.compactMap(\.table))))
             }
             return .table(FieldTable(lists))
         }
         guard case .array = value else { return value.table.map { .table(columns(of: $0)) } ?? value }
         let all = value.items.compactMap(\.table)
-        let rows = sorted(try named(all))
+        let rows = sorted(try filteredByName(all))
         guard query["page"] != nil else { return .list(rows.map(columns)) }
         let given = FieldTable(
-            ["page", "page_size"].compactMap { key in query[key].map { .init(name: Name(key.utf8), value: .text($0)) } })
-        let size = try given.number("page_size", else: 100, in: 1...Selection.pageSizeMax)
+            ["page", "page_size"].compactMap { key in
+                query[key].map { .init(name: ShortString(key.utf8), value: .text($0)) }
+            })
+        let size = try given.number("page_size", else: 100, in: 1...Selection.maxPageSize)
         let pageCount = (rows.count + size - 1) / size
         let page = try given.number("page", else: 1, in: 1...max(1, pageCount))
         let items = rows.dropFirst((page - 1) * size).prefix(size).map(columns)
         return .table([
-            "filtered_count": .long(rows.count), "item_count": .long(items.count), "items": .list(items), "page": .long(page),
+            "filtered_count": .long(rows.count), "item_count": .long(items.count), "items": .list(items),
+            "page": .long(page),
             "page_count": .long(pageCount), "page_size": .long(size), "total_count": .long(all.count),
         ])
     }
 
-    private func named(_ rows: [FieldTable]) throws -> [FieldTable] {
+    private func filteredByName(_ rows: [FieldTable]) throws -> [FieldTable] {
         guard let wanted = query["name"], !wanted.isEmpty else { return rows }
         guard query["use_regex"] == "true" else {
             return rows.filter { $0["name"]?.string?.lowercased().contains(wanted.lowercased()) ?? false }
         }
         do throws(NamePatternProblem) {
-            let pattern = try JavaPattern("(?i)" + wanted, refusesSets: false)
+            let pattern = try JavaPattern("(?i)" + wanted, rejectsSetOperations: false)
             var found: [FieldTable] = []
-            for row in rows where try pattern.match(Array((row["name"]?.string ?? "").utf8)) != nil { found.append(row) }
+            for row in rows where try pattern.match(Array((row["name"]?.string ?? "").utf8)) != nil {
+                found.append(row)
+            }
             return found
         } catch {
-            throw ManagementProblem.invalid(error.reason)
+            throw ManagementError.invalid(error.reason)
         }
     }
 
     private func sorted(_ rows: [FieldTable]) -> [FieldTable] {
-        let paths = ((query["sort"].map { [$0] } ?? []) + ["vhost", "name", "source", "destination", "routing_key", "user"]).map(
-            Selection.path)
+        let paths =
+            ((query["sort"].map { [$0] } ?? []) + ["vhost", "name", "source", "destination", "routing_key", "user"])
+            .map(
+                Selection.path)
         let keyed = rows.map { row in
             let values = paths.map { $0.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void } }
-            return (number: values[0].double ?? -1, texts: values.map { $0.name?.description ?? $0.shown }, row: row)
+            return (
+                number: values[0].double ?? -1, texts: values.map { $0.name?.description ?? $0.displayText }, row: row
+            )
         }
-        let rising = keyed.sorted { $0.number != $1.number ? $0.number < $1.number : $0.texts.lexicographicallyPrecedes($1.texts) }
-        return query["sort_reverse"] == "true" ? rising.reversed().map(\.row) : rising.map(\.row)
+        let ascending = keyed.sorted {
+            $0.number != $1.number ? $0.number < $1.number : $0.texts.lexicographicallyPrecedes($1.texts)
+        }
+        return query["sort_reverse"] == "true" ? ascending.reversed().map(\.row) : ascending.map(\.row)
     }
 
-    /// Dots lead into objects.
-    private static func path(_ text: some StringProtocol) -> [Name] {
-        text.split(separator: ".", maxSplits: 8).map { Name($0.utf8) }
+    /// Splits a dotted path to a nested field.
+    private static func path(_ text: some StringProtocol) -> [ShortString] {
+        text.split(separator: ".", maxSplits: 8).map { ShortString($0.utf8) }
     }
 
     private func columns(of row: FieldTable) -> FieldTable {
         guard let text = query["columns"], !text.isEmpty else { return row }
-        return Selection.keep(text.split(separator: ",", maxSplits: Selection.columnsMax).map { Selection.path($0)[...] }, of: row)
+        return Selection.keep(
+            text.split(separator: ",", maxSplits: Selection.maxColumns).map { Selection.path($0)[...] }, of: row)
     }
 
-    private static func keep(_ paths: [ArraySlice<Name>], of table: FieldTable) -> FieldTable {
+    private static func keep(_ paths: [ArraySlice<ShortString>], of table: FieldTable) -> FieldTable {
         FieldTable(
             table.fields.compactMap { field in
                 let inner = paths.filter { $0.first == field.name }.map { $0.dropFirst() }

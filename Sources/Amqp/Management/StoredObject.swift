@@ -1,4 +1,5 @@
-// What the metadata keep of an object of RabbitMQ's JSON: its checked fields, in one order, without those that its key has.
+// Converts a management API object to its stored form: validated fields in canonical order, without those in the
+// definition's key.
 
 import Basics
 import Patterns
@@ -9,40 +10,40 @@ enum StoredObject {
         do {
             switch kind {
             case .host: return try host(object + object.object("metadata"))
-            case .user: return try ["tags": .array(object.words("tags").map { .text($0) })] + password(object)
+            case .user: return try ["tags": .array(object.stringList("tags").map { .text($0) })] + password(object)
             case .rights, .topicRights:
-                let names: [Name] = kind == .rights ? ["configure", "write", "read"] : ["write", "read"]
+                let names: [ShortString] = kind == .rights ? ["configure", "write", "read"] : ["write", "read"]
                 let table = FieldTable(try names.map { FieldTable.Field(name: $0, value: .text(try object.text($0))) })
-                _ = try Rights(table)
+                _ = try Permissions(table)
                 return table
             case .policy, .operatorPolicy: return try policy(object)
             case .exchange, .queue, .binding: preconditionFailure("channels make these")
             }
         } catch let problem as NamePatternProblem {
-            throw ManagementProblem.invalid(problem.reason)
+            throw ManagementError.invalid(problem.reason)
         }
     }
 
     private static func host(_ object: FieldTable) throws -> FieldTable {
         var table: FieldTable = [
             "description": .text(try object.text("description", else: "")),
-            "tags": .array(try object.words("tags").map { .text($0) }),
+            "tags": .array(try object.stringList("tags").map { .text($0) }),
         ]
         let type = try object.text("default_queue_type", else: "undefined")
         guard !["undefined", "classic", ""].contains(type) else { return table }
         guard QueueSettings.Kind(rawValue: type) != nil else {
-            throw ManagementProblem.invalid("default_queue_type must be classic, quorum or stream")
+            throw ManagementError.invalid("default_queue_type must be classic, quorum or stream")
         }
         table["default_queue_type"] = .text(type)
         return table
     }
 
-    /// An empty hash is that of a user who logs in by certificate alone. The length of any other says its algorithm.
+    /// An empty hash means certificate-only authentication. Otherwise the hash length identifies the algorithm.
     private static func password(_ object: FieldTable) throws -> FieldTable {
         let salted: SaltedPassword?
         if let password = object["password"]?.string, !password.isEmpty {
             salted = SaltedPassword(.sha256, password: Array(password.utf8))
-            guard salted != nil else { throw ManagementProblem.unavailable("passwords need OpenSSL: install libssl3") }
+            guard salted != nil else { throw ManagementError.unavailable("passwords need OpenSSL: install libssl3") }
         } else {
             guard object["password_hash"] ?? object["password"] ?? .void != .void else { return [:] }
             guard case let hash = try object.text("password_hash", else: ""), !hash.isEmpty else {
@@ -51,7 +52,7 @@ enum StoredObject {
             salted = SaltedPassword(base64: hash)
         }
         guard let salted else {
-            throw ManagementProblem.invalid(
+            throw ManagementError.invalid(
                 "password_hash must be Base64 of 4 bytes of salt and a digest by SHA-256, SHA-512 or MD5")
         }
         return [
@@ -67,7 +68,7 @@ enum StoredObject {
             "priority": .long(try object.number("priority", else: 0, in: Int(Int32.min)...Int(Int32.max))),
         ]
         _ = try Policy(table)
-        if let text = Policy.problem(with: table) { throw ManagementProblem.invalid(text) }
+        if let text = Policy.validationError(with: table) { throw ManagementError.invalid(text) }
         return table
     }
 }
@@ -75,7 +76,9 @@ enum StoredObject {
 extension SaltedPassword {
     init?(base64 text: String) {
         let bytes = Base64.decode(Array(text.utf8)) ?? []
-        guard let found = Algorithm.allCases.lazy.compactMap({ SaltedPassword($0, bytes: bytes) }).first else { return nil }
+        guard let found = Algorithm.allCases.lazy.compactMap({ SaltedPassword($0, bytes: bytes) }).first else {
+            return nil
+        }
         self = found
     }
 }

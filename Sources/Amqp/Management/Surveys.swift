@@ -1,54 +1,57 @@
-// Asks brokers what only they know: their clients, the queues that they lead, their resources. Questions and reports are tables.
+// Queries brokers for their local state and gathers the reports. Queries and reports are field tables:
 //
-//     queues      true, or the id of one        figures of those that the broker leads
-//     connections name and user, or neither     those that have them
-//     channels    the same                      the channels of those connections
-//     consumers   true, or the id of a queue    all, or those of that queue
-//     node        true                          resources, listeners, and the sums of its clients
-//     requester   vhost and name                whether a channel waits for direct replies at that address
-//     close       name, user and reason         ends the connections with that name, and of that user
+//     Key           Value                     Result
+//     queues        true, or a queue ID       statistics of the queues that the broker leads
+//     connections   optional name and user    matching connections
+//     channels      optional name and user    channels of matching connections
+//     consumers     true, or a queue ID       all consumers, or that queue's
+//     node          true                      resources, listeners and connection totals
+//     requester     vhost and name            whether a channel has that direct reply-to address
+//     close         name, user and reason     closes matching connections
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 import Bytes
 import Environment
 
-final class Surveys {
+final class ClusterQueries {
     /// A broker that has not answered by then is left out.
     private static let timeout = Duration.seconds(2)
 
-    private struct Open {
+    private struct PendingQuery {
         var awaited: Set<NodeId>
         var reports: [FieldTable] = []
         let timer: TimerToken
-        let then: ([FieldTable]) -> Void
+        let completion: ([FieldTable]) -> Void
     }
 
-    private unowned let host: AmqpHost
-    private var open: [Int64: Open] = [:]
+    private unowned let engine: AmqpEngine
+    private var pending: [Int64: PendingQuery] = [:]
 
-    init(_ host: AmqpHost) { self.host = host }
+    init(_ engine: AmqpEngine) { self.engine = engine }
 
-    /// Without `nodes` all brokers are asked. `then` runs later.
-    func ask(_ question: FieldTable, of nodes: [NodeId]? = nil, then: @escaping ([FieldTable]) -> Void) {
-        let (number, asked) = (host.nextSerial(), (nodes ?? host.mailroom.others + [host.nodeId]).filter(host.mailroom.reaches))
-        let timer = host.after(asked.isEmpty ? .zero : Surveys.timeout) { [self] in finish(number) }
-        open[number] = Open(awaited: Set(asked), timer: timer, then: then)
-        for node in asked { host.mailroom.send(.survey(number: number, question), to: node) }
+    /// Queries `nodes`, or all brokers if nil. Never calls back synchronously.
+    func send(_ query: FieldTable, of nodes: [NodeId]? = nil, completion: @escaping ([FieldTable]) -> Void) {
+        let number = engine.nextSerial()
+        let targets = (nodes ?? engine.peerTransport.otherBrokers + [engine.nodeId]).filter(
+            engine.peerTransport.canSend)
+        let timer = engine.after(targets.isEmpty ? .zero : ClusterQueries.timeout) { [self] in finish(number) }
+        pending[number] = PendingQuery(awaited: Set(targets), timer: timer, completion: completion)
+        for node in targets { engine.peerTransport.send(.query(number: number, query), to: node) }
     }
 
     func receive(_ report: FieldTable, number: Int64, from node: NodeId) {
-        guard open[number]?.awaited.remove(node) != nil else { return }
-        open[number]?.reports.append(report)
-        if open[number]?.awaited.isEmpty ?? false { finish(number) }
+        guard pending[number]?.awaited.remove(node) != nil else { return }
+        pending[number]?.reports.append(report)
+        if pending[number]?.awaited.isEmpty ?? false { finish(number) }
     }
 
     private func finish(_ number: Int64) {
-        guard let survey = open.removeValue(forKey: number) else { return }
-        host.loop.cancel(survey.timer)
-        survey.then(survey.reports)
+        guard let query = pending.removeValue(forKey: number) else { return }
+        engine.loop.cancel(query.timer)
+        query.completion(query.reports)
     }
 
-    func close() { open = [:] }
+    func close() { pending = [:] }
 }

@@ -1,4 +1,5 @@
-// A message that a queue has given up, on its way to the dead letter exchange. Its header `x-death` says where and why, the last death first.
+// Builds the message that is sent to a dead-letter exchange. Its `x-death` header records each queue and reason, most
+// recent first.
 
 import Basics
 
@@ -10,23 +11,23 @@ struct DeadLetter {
         case returns = "delivery_limit"
     }
 
-    let former: Message
-    let queue: Name
+    let original: Message
+    let queue: ShortString
     let reason: Reason
-    let exchange: Name
-    /// Nil for the keys that the message had.
-    let key: Name?
+    let exchange: ShortString
+    /// The dead-letter routing key, or nil to keep the original keys.
+    let key: ShortString?
 
     /// The message to route, with its properties; nil if its headers have become so deep that they cannot be read.
     func message(at time: Timestamp) -> (Message, Properties)? {
-        guard var properties = try? Properties(former.properties) else { return nil }
+        guard var properties = try? Properties(original.properties) else { return nil }
         var headers = properties.headers ?? [:]
-        var deaths = former.source == .republished ? [] : DeadLetter.deaths(headers)
+        var deaths = original.source == .republished ? [] : DeadLetter.deaths(headers)
         let isFirst = deaths.isEmpty
         var death: FieldTable = [
             "count": .long(0), "reason": .text(reason.rawValue), "queue": .text(queue.bytes),
-            "time": .time(seconds: time.milliseconds / 1000), "exchange": .text(former.exchange.bytes),
-            "routing-keys": .array(former.keys.map { .text($0.bytes) }),
+            "time": .time(seconds: time.milliseconds / 1000), "exchange": .text(original.exchange.bytes),
+            "routing-keys": .array(original.keys.map { .text($0.bytes) }),
         ]
         death["original-expiration"] = properties[.expiration].map { .text($0.bytes) }
         if let index = deaths.firstIndex(where: { $0["queue"] == death["queue"] && $0["reason"] == death["reason"] }) {
@@ -34,17 +35,24 @@ struct DeadLetter {
         }
         death["count"] = .long(min(death["count"]?.number ?? 0, .max - 1) + 1)
         headers["x-death"] = .array(([death] + deaths).map { .table($0) })
-        for (part, value) in [("queue", queue.bytes), ("reason", Array(reason.rawValue.utf8)), ("exchange", former.exchange.bytes)]
-        {
-            if isFirst { headers[Name("x-first-death-\(part)".utf8)] = .text(value) }
-            headers[Name("x-last-death-\(part)".utf8)] = .text(value)
+        for (part, value) in [
+            ("queue", queue.bytes), ("reason", Array(reason.rawValue.utf8)), ("exchange", original.exchange.bytes),
+        ] {
+            if isFirst { headers[ShortString("x-first-death-\(part)".utf8)] = .text(value) }
+            headers[ShortString("x-last-death-\(part)".utf8)] = .text(value)
         }
-        (properties.headers, properties[.expiration]) = (headers, nil)
-        return (Message(exchange: exchange, keys: key.map { [$0] } ?? former.keys, properties, body: former.body), properties)
+        properties.headers = headers
+        properties[.expiration] = nil
+        return (
+            Message(
+                exchange: exchange, keys: key.map { [$0] } ?? original.keys, properties: properties, body: original.body
+            ), properties
+        )
     }
 
-    /// Whether a letter would come to a queue where it has died before, and no client has rejected it since.
-    static func wouldCircle(_ headers: FieldTable, to queue: Name) -> Bool {
+    /// Detects a dead-letter cycle: the message was dead-lettered from `queue` before, and no client has rejected it
+    /// since.
+    static func wouldCycle(_ headers: FieldTable, to queue: ShortString) -> Bool {
         for death in deaths(headers) {
             if death["reason"] == .text(Reason.rejected.rawValue) { return false }
             if death["queue"] == .text(queue.bytes) { return true }

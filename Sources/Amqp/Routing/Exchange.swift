@@ -1,56 +1,62 @@
-// An exchange with its bindings: which destinations get a message, by its keys or its headers.
+// An exchange and its bindings. Matches a message's routing keys or headers to destinations.
 
 import Basics
 import ClusterImage
 
-/// The same binding again is one.
+/// Arguments are sorted, so that equivalent bindings compare equal.
 struct Binding: Hashable {
-    let source: Name
+    let source: ShortString
     let destination: Destination
-    let key: Name
+    let key: ShortString
     let arguments: FieldTable
 
     init(_ declared: BindingDeclaration) {
-        (source, destination, key, arguments) = (declared.source, declared.destination, declared.key, declared.arguments.sorted)
+        source = declared.source
+        destination = declared.destination
+        key = declared.key
+        arguments = declared.arguments.sorted
     }
 
-    /// The words of its key and its arguments, which a message may have to be compared with.
-    var size: Int { 1 + key.bytes.count { $0 == UInt8(ascii: ".") } + arguments.fields.count }
-    var weight: Int { 1024 + 32 * size + arguments.weight }
+    /// The cost of matching: the number of key words plus arguments.
+    var matchCost: Int { 1 + key.bytes.count { $0 == UInt8(ascii: ".") } + arguments.fields.count }
+    var memoryBytes: Int { 1024 + 32 * matchCost + arguments.memoryBytes }
 }
 
 final class Exchange {
     enum Kind: String, CaseIterable {
         case direct, fanout, topic, headers
         case consistentHash = "x-consistent-hash"
-        /// Each message goes to one binding: by its key, or by chance. Every queue is as good as local to every broker.
+        /// These types pick one binding, by key or at random. Every queue counts as local to every broker.
         case modulusHash = "x-modulus-hash"
         case random = "x-random"
         case localRandom = "x-local-random"
 
-        /// Whether a message goes to one of the bindings alone.
-        var chooses: Bool { self == .consistentHash || self == .modulusHash || self == .random || self == .localRandom }
+        /// Whether each message goes to a single binding.
+        var picksOneBinding: Bool {
+            self == .consistentHash || self == .modulusHash || self == .random || self == .localRandom
+        }
     }
 
-    /// The type of an exchange at which messages wait. An argument says how it routes them.
-    static let delayedType: Name = "x-delayed-message"
-    static let delayHeader: Name = "x-delay"
+    /// The delayed exchange type. Its `x-delayed-type` argument selects the routing.
+    static let delayedType: ShortString = "x-delayed-message"
+    static let delayHeader: ShortString = "x-delay"
 
-    /// Words and arguments in those bindings of one exchange that each message is compared with: by headers, or with `*` or `#`.
-    static let comparedMax = 50_000
+    /// Limits the total cost of the bindings that every message is matched against, such as header and wildcard
+    /// bindings.
+    static let maxMatchCost = 50_000
 
-    /// Zero for those that are always there. A later exchange of the same name has another.
+    /// Zero for built-in exchanges. A recreated exchange gets a new ID.
     let id: Uuid
     let declaration: ExchangeDeclaration
     let kind: Kind
     let isDelayed: Bool
-    /// Gets what this exchange routes nowhere.
-    var alternate: Name?
-    /// Bindings for equal keys. Those of a fanout exchange are under the empty key.
-    private var byKey: [Name: Set<Binding>] = [:]
-    private var compared: [Binding: Filter] = [:]
-    /// The sum of their sizes, at most `comparedMax`.
-    private(set) var comparedSize = 0
+    /// The alternate exchange, which gets unroutable messages.
+    var alternate: ShortString?
+    /// Exact-match bindings. A fanout exchange's are under the empty key.
+    private var byKey: [ShortString: Set<Binding>] = [:]
+    private var filters: [Binding: Filter] = [:]
+    /// The total cost of `filters`, at most `maxMatchCost`.
+    private(set) var totalMatchCost = 0
 
     private enum Filter {
         case topic(TopicPattern)
@@ -63,35 +69,43 @@ final class Exchange {
         let type = isDelayed ? declaration.arguments["x-delayed-type"]?.name : declaration.type
         guard let kind = type.flatMap({ Kind(rawValue: $0.description) }) else {
             if isDelayed {
-                throw AmqpError(.preconditionFailed, "Invalid argument, 'x-delayed-type' must be an existing exchange type")
+                throw AmqpError(
+                    .preconditionFailed,
+                    explanation: "Invalid argument, 'x-delayed-type' must be an existing exchange type")
             }
-            throw AmqpError(.preconditionFailed, "unknown exchange type '\(declaration.type)'")
+            throw AmqpError(.preconditionFailed, explanation: "unknown exchange type '\(declaration.type)'")
         }
-        (self.id, self.declaration, self.kind, alternate) = (
-            id, declaration, kind, declaration.arguments["alternate-exchange"]?.name
-        )
+        self.id = id
+        self.declaration = declaration
+        self.kind = kind
+        alternate = declaration.arguments["alternate-exchange"]?.name
         if let given = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid arg 'alternate-exchange' for \(Title.exchange(declaration.name, in: declaration.host)): expected a name, got \(given.typeName)"
+                explanation:
+                    "invalid arg 'alternate-exchange' for \(ResourceTitle.exchange(declaration.name, in: declaration.host)): expected a name, got \(given.typeName)"
             )
         }
     }
 
-    var name: Name { declaration.name }
-    var title: String { Title.exchange(name, in: declaration.host) }
-    var key: String { DefinitionKey(.exchange, declaration.host, name).text }
-    var weight: Int { 1024 + declaration.arguments.weight }
-    var isBound: Bool { !byKey.isEmpty || !compared.isEmpty }
-    var bindings: [Binding] { byKey.values.flatMap(\.self) + compared.keys }
+    var name: ShortString { declaration.name }
+    var title: String { ResourceTitle.exchange(name, in: declaration.host) }
+    var key: String { DefinitionKey(.exchange, host: declaration.host, name: name).text }
+    var memoryBytes: Int { 1024 + declaration.arguments.memoryBytes }
+    var isBound: Bool { !byKey.isEmpty || !filters.isEmpty }
+    var bindings: [Binding] { byKey.values.flatMap(\.self) + filters.keys }
 
     /// The milliseconds for which a message waits here; nil if it does not.
     func delay(of properties: Properties) -> Int? {
         guard isDelayed, let value = properties.headers?[Exchange.delayHeader] else { return nil }
-        return (value.number ?? value.string.flatMap { Int($0) }).flatMap { (1...Int(UInt32.max)).contains($0) ? $0 : nil }
+        return (value.number ?? value.string.flatMap { Int($0) }).flatMap {
+            (1...Int(UInt32.max)).contains($0) ? $0 : nil
+        }
     }
 
-    func has(_ binding: Binding) -> Bool { compared[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false }
+    func has(_ binding: Binding) -> Bool {
+        filters[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false
+    }
 
     /// Nil for a binding that is found by its key.
     private func filter(_ binding: Binding) throws(AmqpError) -> Filter? {
@@ -106,54 +120,62 @@ final class Exchange {
 
     /// Throws if the exchange cannot have the binding.
     func check(_ binding: Binding) throws(AmqpError) {
-        guard try filter(binding) != nil, comparedSize + binding.size > Exchange.comparedMax else { return }
+        guard try filter(binding) != nil, totalMatchCost + binding.matchCost > Exchange.maxMatchCost else { return }
         throw AmqpError(
-            .preconditionFailed, "the patterns and headers in the bindings of \(title) may have \(Exchange.comparedMax) words")
+            .preconditionFailed,
+            explanation: "the patterns and headers in the bindings of \(title) may have \(Exchange.maxMatchCost) words")
     }
 
     func add(_ binding: Binding) throws(AmqpError) {
-        guard let filter = try filter(binding) else { return _ = byKey[indexKey(binding), default: []].insert(binding) }
-        if compared.updateValue(filter, forKey: binding) == nil { comparedSize += binding.size }
+        guard let filter = try filter(binding) else {
+            _ = byKey[indexKey(binding), default: []].insert(binding)
+            return
+        }
+        if filters.updateValue(filter, forKey: binding) == nil { totalMatchCost += binding.matchCost }
     }
 
     func remove(_ binding: Binding) {
         let key = indexKey(binding)
-        if compared.removeValue(forKey: binding) != nil { comparedSize -= binding.size }
+        if filters.removeValue(forKey: binding) != nil { totalMatchCost -= binding.matchCost }
         byKey[key]?.remove(binding)
         if byKey[key]?.isEmpty ?? false { byKey[key] = nil }
     }
 
-    private func indexKey(_ binding: Binding) -> Name { kind == .fanout ? "" : binding.key }
+    private func indexKey(_ binding: Binding) -> ShortString { kind == .fanout ? "" : binding.key }
 
-    /// What a message is sent to one destination by.
-    private func hashed(_ key: Name, _ properties: Properties) -> [UInt8] {
+    /// The bytes that a hash exchange routes by.
+    private func hashInput(_ key: ShortString, properties: Properties) -> [UInt8] {
         if let header = declaration.arguments["hash-header"]?.name {
-            switch properties.headers?[header]?.plain {
+            switch properties.headers?[header]?.normalized {
             case .text(let bytes), .opaque(let bytes, _): return bytes
-            case let other: return Array((other?.shown ?? "").utf8)
+            case let other: return Array((other?.displayText ?? "").utf8)
             }
         }
-        let known: [Name: Properties.Key] = ["message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp]
-        return declaration.arguments["hash-property"]?.name.flatMap { known[$0] }.map { properties[$0]?.bytes ?? [] } ?? key.bytes
+        let known: [ShortString: Properties.Key] = [
+            "message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp,
+        ]
+        return declaration.arguments["hash-property"]?.name.flatMap { known[$0] }.map { properties[$0]?.bytes ?? [] }
+            ?? key.bytes
     }
 
-    /// The destinations of a message, in any order and perhaps several times. `chance` is another number for each message.
-    func destinations(_ keys: [Name], _ properties: Properties, chance: Int) -> [Destination] {
-        guard !kind.chooses else {
+    /// Returns the destinations, unordered and possibly repeated. `seed` must differ for each message.
+    func destinations(_ keys: [ShortString], properties: Properties, seed: Int) -> [Destination] {
+        guard !kind.picksOneBinding else {
             let isRandom = kind == .random || kind == .localRandom
-            let digest = lastingDigest(isRandom ? Array("\(chance)".utf8) : hashed(keys[0], properties))
-            let ranks = compared.lazy.compactMap {
+            let digest = stableHash(isRandom ? Array("\(seed)".utf8) : hashInput(keys[0], properties: properties))
+            let ranks = filters.lazy.compactMap {
                 if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil }
             }
             return ranks.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
         }
         var found = (kind == .fanout ? [""] : keys).flatMap { byKey[$0]?.map(\.destination) ?? [] }
-        guard !compared.isEmpty else { return found }
+        guard !filters.isEmpty else { return found }
         let words = keys.map(TopicPattern.words)
         let fields =
             kind == .headers
-            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value.plain) }) { first, _ in first } : [:]
-        for (binding, filter) in compared {
+            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value.normalized) }) { first, _ in first
+            } : [:]
+        for (binding, filter) in filters {
             let matches =
                 switch filter {
                 case .topic(let pattern): words.contains(where: pattern.matches)

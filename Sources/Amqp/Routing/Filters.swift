@@ -1,4 +1,4 @@
-// What the bindings of exchanges by topic, by headers and by hash ask of a message.
+// Binding matchers for topic, headers and hash exchanges.
 
 import ClusterImage
 
@@ -12,55 +12,65 @@ package struct TopicPattern {
     private let words: [Word]
 
     /// Nil for a key that matches only itself.
-    package init?(_ key: Name) {
+    package init?(_ key: ShortString) {
         words = TopicPattern.words(key)
         guard words.contains(TopicPattern.one) || words.contains(TopicPattern.many) else { return nil }
     }
 
     /// A word may be empty, but the empty key has none.
-    package static func words(_ key: Name) -> [Word] {
+    package static func words(_ key: ShortString) -> [Word] {
         key.isEmpty ? [] : key.bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
     }
 
     package func matches(_ key: [Word]) -> Bool {
-        var (own, next) = (0, 0)
-        // The last `#`, and the first word of the key that it has not taken. Earlier ones never need to take more.
-        var open: (own: Int, next: Int)?
-        while next < key.count {
-            if own < words.count, words[own] == TopicPattern.many {
-                open = (own, next)
-                own += 1
-            } else if own < words.count, words[own] == TopicPattern.one || words[own] == key[next] {
-                (own, next) = (own + 1, next + 1)
-            } else if let last = open {
-                open = (last.own, last.next + 1)
-                (own, next) = (last.own + 1, last.next + 1)
+        var patternIndex = 0
+        var keyIndex = 0
+        // The backtracking point: the last `#` and the first key word it has not consumed. Earlier ones never need to
+        // consume more.
+        var backtrack: (own: Int, next: Int)?
+        while keyIndex < key.count {
+            if patternIndex < words.count, words[patternIndex] == TopicPattern.many {
+                backtrack = (patternIndex, keyIndex)
+                patternIndex += 1
+            } else if patternIndex < words.count,
+                words[patternIndex] == TopicPattern.one || words[patternIndex] == key[keyIndex]
+            {
+                patternIndex += 1
+                keyIndex += 1
+            } else if let last = backtrack {
+                backtrack = (last.own, last.next + 1)
+                patternIndex = last.own + 1
+                keyIndex = last.next + 1
             } else {
                 return false
             }
         }
-        return words[own...].allSatisfy { $0 == TopicPattern.many }
+        return words[patternIndex...].allSatisfy { $0 == TopicPattern.many }
     }
 }
 
-/// All, or any, of some headers with their values. A value of the type void asks only that the header is there.
+/// Matches all or any of a set of headers. A void value only requires the header to be present.
 struct HeaderFilter {
     private let needsAll: Bool
     private let wanted: [FieldTable.Field]
 
     init(_ arguments: FieldTable) throws(AmqpError) {
-        let mode = arguments["x-match"]?.shown ?? "all"
+        let mode = arguments["x-match"]?.displayText ?? "all"
         guard ["all", "any", "all-with-x", "any-with-x"].contains(mode) else {
             throw AmqpError(
-                .preconditionFailed, "Invalid x-match field value <<\"\(mode)\">>; expected all, any, all-with-x, or any-with-x")
+                .preconditionFailed,
+                explanation: "Invalid x-match field value <<\"\(mode)\">>; expected all, any, all-with-x, or any-with-x"
+            )
         }
         needsAll = mode.hasPrefix("all")
-        wanted = arguments.fields.filter { $0.name != "x-match" && (mode.hasSuffix("-with-x") || !$0.name.hasPrefix("x-")) }
-            .map { FieldTable.Field(name: $0.name, value: $0.value.plain) }
+        wanted = arguments.fields.filter {
+            $0.name != "x-match" && (mode.hasSuffix("-with-x") || !$0.name.hasPrefix("x-"))
+        }
+        .map { FieldTable.Field(name: $0.name, value: $0.value.normalized) }
     }
 
-    /// `headers` has plain values.
-    func matches(_ headers: [Name: FieldValue]) -> Bool {
+    /// The values in `headers` must be normalized.
+    func matches(_ headers: [ShortString: FieldValue]) -> Bool {
         func has(_ field: FieldTable.Field) -> Bool {
             headers[field.name].map { field.value == .void || field.value == $0 } ?? false
         }
@@ -68,8 +78,8 @@ struct HeaderFilter {
     }
 }
 
-/// The share that a binding has of the messages of an exchange by hash. A message goes to the binding of the lowest rank,
-/// so that one more binding takes messages from the others, and moves none between them.
+/// A binding's share of a hash exchange, using weighted rendezvous hashing. The lowest rank wins, so adding a binding
+/// moves no messages between existing ones.
 struct HashShare {
     private let weight: Double
     private let name: [UInt8]
@@ -77,9 +87,12 @@ struct HashShare {
     /// The key of the binding is its weight.
     init(weighing binding: Binding) throws(AmqpError) {
         guard let weight = Int(binding.key.description) else {
-            throw AmqpError(.preconditionFailed, "The binding key must be an integer: <<\"\(binding.key)\">>")
+            throw AmqpError(
+                .preconditionFailed, explanation: "The binding key must be an integer: <<\"\(binding.key)\">>")
         }
-        guard weight > 0 else { throw AmqpError(.preconditionFailed, "The binding key must be greater than 0") }
+        guard weight > 0 else {
+            throw AmqpError(.preconditionFailed, explanation: "The binding key must be greater than 0")
+        }
         self.init(binding.destination, weight: weight)
     }
 
@@ -92,9 +105,10 @@ struct HashShare {
             }
     }
 
-    /// A number with an exponential distribution whose rate is the weight. Only basic operations make it, so that all machines agree.
+    /// An exponentially distributed number whose rate is the weight. Uses only basic arithmetic, so that all machines
+    /// agree.
     func rank(_ digest: UInt64) -> Double {
-        let uniform = Double(lastingDigest(name, seed: digest) >> 12 + 1) / Double(1 << 52)
+        let uniform = Double(stableHash(name, seed: digest) >> 12 + 1) / Double(1 << 52)
         let ratio = (2 - uniform.significand) / (2 + uniform.significand)
         let series = 2 * ratio * (1 + ratio * ratio * (1.0 / 3 + ratio * ratio * (1.0 / 5 + ratio * ratio / 7)))
         return (series - Double(uniform.exponent + 1) * 0.693_147_180_559_945) / weight

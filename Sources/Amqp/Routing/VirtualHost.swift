@@ -1,52 +1,52 @@
-// A virtual host as this broker knows it from the metadata: its exchanges, queues, bindings, policies and rights, and the way of a message
-// through them. `DefinitionTable` alone changes the definitions.
+// A virtual host's exchanges, queues, bindings, policies and permissions, and message routing through them. Only
+// `DefinitionTable` changes the definitions.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 import Basics
 
 /// Where a message goes.
 struct Route {
-    /// A delayed exchange, from which the message goes on later with these keys.
-    struct Wait {
+    /// A delayed exchange that will route the message later with these keys.
+    struct Delay {
         let exchange: Exchange
         let milliseconds: Int
-        let keys: [Name]
+        let keys: [ShortString]
     }
 
     var queues: [QueueDefinition]
-    var waits: [Wait] = []
+    var delays: [Delay] = []
 
-    var isEmpty: Bool { queues.isEmpty && waits.isEmpty }
+    var isEmpty: Bool { queues.isEmpty && delays.isEmpty }
 
-    /// A route to each of its queues and delayed exchanges alone, with the id of that.
+    /// One route per queue or delayed exchange, with that destination's ID.
     var parts: [(id: Uuid, route: Route)] {
-        waits.map { ($0.exchange.id, Route(queues: [], waits: [$0])) } + queues.map { ($0.id, Route(queues: [$0])) }
+        delays.map { ($0.exchange.id, Route(queues: [], delays: [$0])) } + queues.map { ($0.id, Route(queues: [$0])) }
     }
 }
 
 final class VirtualHost {
     /// Keys of one message: its own, and those in the headers CC and BCC.
-    static let keysMax = 100
+    static let maxKeys = 100
 
-    let name: Name
-    var exchanges: [Name: Exchange] = [:]
-    var queues: [Name: QueueDefinition] = [:]
-    /// The bindings of each destination, which end with it.
+    let name: ShortString
+    var exchanges: [ShortString: Exchange] = [:]
+    var queues: [ShortString: QueueDefinition] = [:]
+    /// Bindings by destination, so that they can be removed with it.
     var incoming: [Destination: Set<Binding>] = [:]
-    var policies: [Name: Policy] = [:]
-    var operatorPolicies: [Name: Policy] = [:]
-    var rights: [Name: Rights] = [:]
+    var policies: [ShortString: Policy] = [:]
+    var operatorPolicies: [ShortString: Policy] = [:]
+    var permissions: [ShortString: Permissions] = [:]
     /// For the routing keys of topic exchanges, by user and exchange. Without an entry all keys are allowed.
-    var topicRights: [[Name]: Rights] = [:]
+    var topicPermissions: [[ShortString]: Permissions] = [:]
     /// The `x-queue-type` of queues that are declared without one; nil for `classic`.
-    var usualType: FieldValue?
-    /// Rises with each change of the rights.
-    var rightsRevision = 0
+    var defaultQueueType: FieldValue?
+    /// Incremented whenever permissions change.
+    var permissionsRevision = 0
     /// The channels of this broker that wait for direct replies, by their addresses.
-    var replyChannels: [Name: AmqpChannel] = [:]
+    var replyChannels: [ShortString: AmqpChannel] = [:]
 
-    init(_ name: Name) {
+    init(_ name: ShortString) {
         self.name = name
         let builtIn = [
             ("amq.direct", "direct"), ("amq.fanout", "fanout"), ("amq.topic", "topic"), ("amq.headers", "headers"),
@@ -54,7 +54,8 @@ final class VirtualHost {
         ]
         for (own, type) in builtIn {
             let declaration = ExchangeDeclaration(
-                host: name, name: Name(own.utf8), type: Name(type.utf8), isInternal: own.hasSuffix("trace"))
+                host: name, name: ShortString(own.utf8), type: ShortString(type.utf8),
+                isInternal: own.hasSuffix("trace"))
             exchanges[declaration.name] = try? Exchange(declaration)
         }
     }
@@ -66,67 +67,74 @@ final class VirtualHost {
         }
     }
 
-    /// The value of the definition of a binding between the present ends; nil if one is missing.
-    func ends(of binding: Binding) -> String? {
+    /// A binding's stored value: the current source and destination IDs. Nil if either is missing.
+    func endpointIds(of binding: Binding) -> String? {
         exchanges[binding.source].flatMap { source in id(of: binding.destination).map { "\(source.id) \($0)" } }
     }
 
     // MARK: Policies
 
-    private static func best(_ policies: [Name: Policy], _ name: Name, _ kind: QueueSettings.Kind?) -> (
-        name: Name, definition: FieldTable
+    private static func best(_ policies: [ShortString: Policy], name: ShortString, kind: QueueSettings.Kind?) -> (
+        name: ShortString, definition: FieldTable
     )? {
-        let matching = policies.filter { $0.value.applies(to: name, kind) }
+        let matching = policies.filter { $0.value.applies(to: name, kind: kind) }
         return matching.max { ($0.value.priority, $1.key.description) < ($1.value.priority, $0.key.description) }.map {
             ($0.key, $0.value.definition)
         }
     }
 
     /// `kind` is nil for an exchange.
-    func policy(for name: Name, _ kind: QueueSettings.Kind?) -> (name: Name, definition: FieldTable)? {
-        VirtualHost.best(policies, name, kind)
+    func policy(for name: ShortString, kind: QueueSettings.Kind?) -> (name: ShortString, definition: FieldTable)? {
+        VirtualHost.best(policies, name: name, kind: kind)
     }
 
-    /// What its policies say together.
+    /// The queue's policy merged with its operator policy.
     func policyDefinition(of queue: QueueDefinition) -> FieldTable {
-        Policy.joined(
+        Policy.merged(
             queue.policies.usual.flatMap { policies[$0]?.definition } ?? [:],
-            queue.policies.ofOperator.flatMap { operatorPolicies[$0]?.definition } ?? [:])
+            limits: queue.policies.ofOperator.flatMap { operatorPolicies[$0]?.definition } ?? [:])
     }
 
     func applyPolicy(to queue: QueueDefinition) {
         let kind = queue.declared.kind
-        queue.policies = (policy(for: queue.name, kind)?.name, VirtualHost.best(operatorPolicies, queue.name, kind)?.name)
+        queue.policies = (
+            policy(for: queue.name, kind: kind)?.name,
+            VirtualHost.best(operatorPolicies, name: queue.name, kind: kind)?.name
+        )
         queue.settings = queue.declared
         if queue.policies != (nil, nil) {
             queue.settings.apply(policy: policyDefinition(of: queue), arguments: queue.declaration.arguments)
         }
     }
 
-    /// Gives a new queue the usual type if it can have that, and one that exists its own.
-    func withUsualType(_ given: QueueDeclaration) -> QueueDeclaration {
-        guard let usualType, given.arguments["x-queue-type"] == nil, given.isDurable, !given.isExclusive, !given.isAutoDelete,
+    /// Fills in a missing `x-queue-type` for eligible queues: the existing queue's type, or else the default.
+    func withDefaultType(_ given: QueueDeclaration) -> QueueDeclaration {
+        guard let defaultQueueType, given.arguments["x-queue-type"] == nil, given.isDurable, !given.isExclusive,
+            !given.isAutoDelete,
             !given.name.isEmpty
         else { return given }
         var declaration = given
-        declaration.arguments["x-queue-type"] = queues[given.name].map { .text($0.declared.kind.rawValue) } ?? usualType
+        declaration.arguments["x-queue-type"] =
+            queues[given.name].map { .text($0.declared.kind.rawValue) } ?? defaultQueueType
         return declaration
     }
 
     func applyPolicy(to exchange: Exchange) {
-        let key: Name = "alternate-exchange"
-        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, nil)?.definition[key])?.name
+        let key: ShortString = "alternate-exchange"
+        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, kind: nil)?.definition[key])?.name
         exchange.alternate = name == "" ? nil : name
     }
 
     // MARK: Routing
 
-    /// The queues that get a message, each once, in the same order at every broker. `steps` rises by one for each destination, and for each
-    /// word or header that is compared.
-    func route(from name: Name, _ keys: [Name], _ properties: Properties, steps: inout Int) -> Route {
+    /// The queues that get a message, each once, in the same order at every broker. `steps` rises by one for each
+    /// destination, and for each word or header that is compared.
+    func route(from name: ShortString, keys: [ShortString], properties: Properties, steps: inout Int) -> Route {
         steps += 1
         if name.isEmpty, keys.count == 1 { return Route(queues: queues[keys[0]].map { [$0] } ?? []) }
-        var (visited, open, found) = (Set<Destination>(), [Destination.exchange(name)], Route(queues: []))
+        var visited = Set<Destination>()
+        var open = [Destination.exchange(name)]
+        var found = Route(queues: [])
         while let next = open.popLast() {
             steps += 1
             guard visited.insert(next).inserted else { continue }
@@ -136,16 +144,16 @@ final class VirtualHost {
             case .exchange(let name):
                 guard let exchange = exchanges[name] else { continue }
                 if let milliseconds = exchange.delay(of: properties) {
-                    found.waits.append(Route.Wait(exchange: exchange, milliseconds: milliseconds, keys: keys))
+                    found.delays.append(Route.Delay(exchange: exchange, milliseconds: milliseconds, keys: keys))
                     continue
                 }
-                steps += exchange.comparedSize * keys.count
-                let destinations = exchange.destinations(keys, properties, chance: steps)
+                steps += exchange.totalMatchCost * keys.count
+                let destinations = exchange.destinations(keys, properties: properties, seed: steps)
                 open += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
             }
         }
         found.queues.sort { $0.id < $1.id }
-        found.waits.sort { $0.exchange.id < $1.exchange.id }
+        found.delays.sort { $0.exchange.id < $1.exchange.id }
         return found
     }
 }

@@ -1,4 +1,5 @@
-// Why a channel or a connection is closed. Clients and people match on the texts, so they are RabbitMQ's wherever it has the same error.
+// Why a channel or a connection is closed. Clients and people match on the texts, so they are RabbitMQ's wherever it
+// has the same error.
 
 package struct AmqpError: Error, Hashable, Sendable {
     package enum Code: UInt16, Sendable {
@@ -36,9 +37,12 @@ package struct AmqpError: Error, Hashable, Sendable {
     package let code: Code
     let explanation: String
     /// The method at fault; zeros if there is none.
-    var method = MethodId(0, 0)
+    var method = MethodId(0, methodId: 0)
 
-    init(_ code: Code, _ explanation: String) { (self.code, self.explanation) = (code, explanation) }
+    init(_ code: Code, explanation: String) {
+        self.code = code
+        self.explanation = explanation
+    }
 
     package var text: String { "\(code.name) - \(explanation)" }
     /// Whether it ends the whole connection, and not one channel.
@@ -55,7 +59,10 @@ package struct MethodId: Hashable, Sendable {
     let classId: UInt16
     let methodId: UInt16
 
-    init(_ classId: UInt16, _ methodId: UInt16) { (self.classId, self.methodId) = (classId, methodId) }
+    init(_ classId: UInt16, methodId: UInt16) {
+        self.classId = classId
+        self.methodId = methodId
+    }
 
-    static let publish = MethodId(60, 40)
+    static let publish = MethodId(60, methodId: 40)
 }

@@ -1,11 +1,11 @@
-// The methods that clients send.
+// Decodes the AMQP 0-9-1 methods that clients send.
 
 package import Bytes
 
 struct ExchangeDeclaration: Sendable {
-    var host: Name = "/"
-    var name: Name
-    var type: Name
+    var host: ShortString = "/"
+    var name: ShortString
+    var type: ShortString
     var isPassive = false
     var isDurable = true
     var isAutoDelete = false
@@ -14,8 +14,8 @@ struct ExchangeDeclaration: Sendable {
 }
 
 struct QueueDeclaration: Sendable {
-    var host: Name = "/"
-    var name: Name
+    var host: ShortString = "/"
+    var name: ShortString
     var isPassive: Bool
     var isDurable: Bool
     var isExclusive: Bool
@@ -25,67 +25,67 @@ struct QueueDeclaration: Sendable {
 
 /// Where a binding leads.
 enum Destination: Hashable, Sendable {
-    case queue(Name)
-    case exchange(Name)
+    case queue(ShortString)
+    case exchange(ShortString)
 }
 
 /// A queue or an exchange that gets what `source` routes.
 struct BindingDeclaration: Sendable {
     var destination: Destination
-    var source: Name
-    var key: Name
+    var source: ShortString
+    var key: ShortString
     var arguments: FieldTable
 }
 
 struct Subscription: Sendable {
-    var queue: Name
-    var tag: Name
+    var queue: ShortString
+    var tag: ShortString
     var needsAcknowledgements: Bool
     var isExclusive: Bool
     var arguments: FieldTable
 }
 
 struct Publication: Sendable {
-    var exchange: Name
-    var key: Name
+    var exchange: ShortString
+    var key: ShortString
     var isMandatory: Bool
     var isImmediate: Bool
 }
 
-/// What becomes of deliveries.
+/// A basic.ack, basic.nack or basic.reject.
 struct Acknowledgement: Sendable {
     enum Outcome: Sendable {
-        case done
+        case acknowledged
         case requeued
         case rejected
     }
 
     var tag: UInt64
-    /// It is for all deliveries up to `tag`, and with the tag 0 for all.
+    /// Covers all deliveries up to `tag`, or all outstanding ones if `tag` is 0.
     var isMultiple: Bool
     var outcome: Outcome
 }
 
 package struct ClientMethod: Sendable {
     enum Kind: Sendable {
-        case startOk(properties: FieldTable, mechanism: Name, response: [UInt8])
+        case startOk(properties: FieldTable, mechanism: ShortString, response: [UInt8])
         case tuneOk(channelsMax: UInt16, frameMax: UInt32, heartbeatSeconds: UInt16)
-        case open(virtualHost: Name)
+        case open(virtualHost: ShortString)
         case close, closeOk, updateSecret
         case openChannel, closeChannel, closeChannelOk
         case flow(isActive: Bool)
         case declareExchange(ExchangeDeclaration)
-        case deleteExchange(Name, ifUnused: Bool)
+        case deleteExchange(ShortString, ifUnused: Bool)
         case declareQueue(QueueDeclaration)
-        case purge(Name)
-        case deleteQueue(Name, ifUnused: Bool, ifEmpty: Bool)
+        case purge(ShortString)
+        case deleteQueue(ShortString, ifUnused: Bool, ifEmpty: Bool)
         case bind(BindingDeclaration)
         case unbind(BindingDeclaration)
         case qos(size: UInt32, count: UInt16, isGlobal: Bool)
         case consume(Subscription)
-        case cancel(tag: Name)
+        case cancel(tag: ShortString)
         case publish(Publication)
-        case get(Name, needsAcknowledgement: Bool)
+        case get(ShortString, needsAcknowledgement: Bool)
         case acknowledge(Acknowledgement)
         case recover(requeues: Bool)
         case selectConfirms, selectTransactions, commit, rollback
@@ -98,12 +98,15 @@ package struct ClientMethod: Sendable {
     /// False if the client has set no-wait.
     private(set) var wantsResponse = true
 
-    init(_ id: MethodId, _ kind: Kind) { (self.id, self.kind) = (id, kind) }
+    init(_ id: MethodId, kind: Kind) {
+        self.id = id
+        self.kind = kind
+    }
 
     /// Reads the payload of a method frame.
     package init(_ payload: ByteSlice) throws(AmqpError) {
         var reader = FieldReader(payload)
-        id = MethodId(try reader.integer(), try reader.integer())
+        id = MethodId(try reader.integer(), methodId: try reader.integer())
         do throws(AmqpError) {
             let kind: Kind? =
                 switch id.classId {
@@ -111,7 +114,7 @@ package struct ClientMethod: Sendable {
                 case 40, 50: try definitionMethod(&reader)
                 default: try messageMethod(&reader)
                 }
-            guard let kind else { throw AmqpError(.commandInvalid, "unimplemented method") }
+            guard let kind else { throw AmqpError(.commandInvalid, explanation: "unimplemented method") }
             self.kind = kind
         } catch {
             throw error.at(id)
@@ -120,9 +123,13 @@ package struct ClientMethod: Sendable {
 
     private func connectionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
         switch (id.classId, id.methodId) {
-        case (10, 11): .startOk(properties: try reader.table(), mechanism: try reader.name(), response: try reader.longText().array)
+        case (10, 11):
+            .startOk(
+                properties: try reader.table(), mechanism: try reader.name(), response: try reader.longText().array)
         case (10, 31):
-            .tuneOk(channelsMax: try reader.integer(), frameMax: try reader.integer(), heartbeatSeconds: try reader.integer())
+            .tuneOk(
+                channelsMax: try reader.integer(), frameMax: try reader.integer(),
+                heartbeatSeconds: try reader.integer())
         case (10, 40): .open(virtualHost: try reader.name())
         case (10, 50): .close
         case (10, 51): .closeOk
@@ -141,14 +148,17 @@ package struct ClientMethod: Sendable {
         let name = try reader.name()
         switch (id.classId, id.methodId) {
         case (40, 10):
-            let (type, bits) = (try reader.name(), try bits(&reader, noWaitAt: 4))
+            let type = try reader.name()
+            let bits = try bits(&reader, noWaitAt: 4)
             return .declareExchange(
                 ExchangeDeclaration(
-                    name: name, type: type, isPassive: bits[0], isDurable: bits[1], isAutoDelete: bits[2], isInternal: bits[3],
+                    name: name, type: type, isPassive: bits[0], isDurable: bits[1], isAutoDelete: bits[2],
+                    isInternal: bits[3],
                     arguments: try reader.table()))
         case (40, 20): return .deleteExchange(name, ifUnused: try bits(&reader, noWaitAt: 1)[0])
         case (40, 30), (40, 40), (50, 20), (50, 50):
-            let (source, key) = (try reader.name(), try reader.name())
+            let source = try reader.name()
+            let key = try reader.name()
             if id.methodId != 50 { _ = try bits(&reader, noWaitAt: 0) }
             let binding = BindingDeclaration(
                 destination: id.classId == 40 ? .exchange(name) : .queue(name), source: source, key: key,
@@ -173,33 +183,43 @@ package struct ClientMethod: Sendable {
     private mutating func messageMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
         if id.classId == 60, [20, 40, 70].contains(id.methodId) { _ = try reader.integer(UInt16.self) }
         switch (id.classId, id.methodId) {
-        case (60, 10): return .qos(size: try reader.integer(), count: try reader.integer(), isGlobal: try reader.bits()[0])
+        case (60, 10):
+            return .qos(size: try reader.integer(), count: try reader.integer(), isGlobal: try reader.bits()[0])
         case (60, 20):
-            let (queue, tag, bits) = (try reader.name(), try reader.name(), try bits(&reader, noWaitAt: 3))
+            let queue = try reader.name()
+            let tag = try reader.name()
+            let bits = try bits(&reader, noWaitAt: 3)
             return .consume(
                 Subscription(
-                    queue: queue, tag: tag, needsAcknowledgements: !bits[1], isExclusive: bits[2], arguments: try reader.table()))
+                    queue: queue, tag: tag, needsAcknowledgements: !bits[1], isExclusive: bits[2],
+                    arguments: try reader.table()))
         case (60, 30):
             let tag = try reader.name()
             _ = try bits(&reader, noWaitAt: 0)
             return .cancel(tag: tag)
         case (60, 31): return .ignored
         case (60, 40):
-            let (exchange, key, bits) = (try reader.name(), try reader.name(), try reader.bits())
+            let exchange = try reader.name()
+            let key = try reader.name()
+            let bits = try reader.bits()
             return .publish(Publication(exchange: exchange, key: key, isMandatory: bits[0], isImmediate: bits[1]))
         case (60, 70): return .get(try reader.name(), needsAcknowledgement: !(try reader.bits()[0]))
         case (60, 80):
-            return .acknowledge(Acknowledgement(tag: try reader.integer(), isMultiple: try reader.bits()[0], outcome: .done))
+            return .acknowledge(
+                Acknowledgement(tag: try reader.integer(), isMultiple: try reader.bits()[0], outcome: .acknowledged))
         case (60, 90):
             return .acknowledge(
-                Acknowledgement(tag: try reader.integer(), isMultiple: false, outcome: try reader.bits()[0] ? .requeued : .rejected)
+                Acknowledgement(
+                    tag: try reader.integer(), isMultiple: false, outcome: try reader.bits()[0] ? .requeued : .rejected)
             )
         case (60, 100), (60, 110):
             wantsResponse = id.methodId == 110
             return .recover(requeues: try reader.bits()[0])
         case (60, 120):
-            let (tag, bits) = (try reader.integer(UInt64.self), try reader.bits())
-            return .acknowledge(Acknowledgement(tag: tag, isMultiple: bits[0], outcome: bits[1] ? .requeued : .rejected))
+            let tag = try reader.integer(UInt64.self)
+            let bits = try reader.bits()
+            return .acknowledge(
+                Acknowledgement(tag: tag, isMultiple: bits[0], outcome: bits[1] ? .requeued : .rejected))
         case (85, 10):
             _ = try bits(&reader, noWaitAt: 0)
             return .selectConfirms
@@ -217,5 +237,5 @@ package struct ClientMethod: Sendable {
     }
 
     /// The method that responds to this one.
-    var responseId: MethodId { MethodId(id.classId, id == MethodId(40, 40) ? 51 : id.methodId + 1) }
+    var responseId: MethodId { MethodId(id.classId, methodId: id == MethodId(40, methodId: 40) ? 51 : id.methodId + 1) }
 }

@@ -2,7 +2,7 @@
 
 import Bytes
 
-/// A method with all that belongs to it.
+/// A method and its content, if any.
 package struct Command: Sendable {
     enum Content: Sendable {
         case message(Properties, body: ByteSlice)
@@ -13,16 +13,16 @@ package struct Command: Sendable {
     let channel: UInt16
     let method: ClientMethod
     var content: Content?
-    /// What it counts in the memory of the loop.
+    /// Bytes charged to the event loop's request memory.
     var byteCount: Int
 }
 
 package struct CommandAssembler {
-    static let bodyMax = 16 << 20
+    static let maxBodyBytes = 16 << 20
     /// Bytes of the incomplete messages of all channels together.
-    private static let incompleteMax = 2 * bodyMax
-    /// What a command takes in memory beside its bytes.
-    private static let commandWeight = 128
+    private static let maxIncompleteBytes = 2 * maxBodyBytes
+    /// Fixed memory overhead per command.
+    private static let commandOverheadBytes = 128
 
     private enum Awaited {
         case header(Command)
@@ -32,7 +32,7 @@ package struct CommandAssembler {
 
     private var channels: [UInt16: Awaited] = [:]
     /// Bytes that the incomplete messages will have.
-    private(set) var awaitedCount = 0
+    private(set) var expectedBytes = 0
 
     package init() {}
 
@@ -40,77 +40,96 @@ package struct CommandAssembler {
     package mutating func add(_ frame: Frame) throws(AmqpError) -> Command? {
         switch (frame.kind, channels[frame.channel]) {
         case (.heartbeat, _):
-            guard frame.channel == 0 else { throw AmqpError(.unexpectedFrame, "a heartbeat on channel \(frame.channel)") }
+            guard frame.channel == 0 else {
+                throw AmqpError(.unexpectedFrame, explanation: "a heartbeat on channel \(frame.channel)")
+            }
             return nil
         case (.method, nil):
             let method = try ClientMethod(frame.payload)
             let command = Command(
-                channel: frame.channel, method: method, byteCount: frame.payload.count + CommandAssembler.commandWeight)
+                channel: frame.channel, method: method,
+                byteCount: frame.payload.count + CommandAssembler.commandOverheadBytes)
             guard case .publish = method.kind else { return command }
             try reserve(command.byteCount)
             channels[frame.channel] = .header(command)
             return nil
-        case (.contentHeader, .header(let command)): return try begin(command, frame.payload)
+        case (.contentHeader, .header(let command)): return try begin(command, header: frame.payload)
         case (.body, .body(let command, let properties, let known, let size, let received)):
             guard frame.payload.count <= size - received else { throw CommandAssembler.longBody }
             let memory = known ?? Memory(capacity: size)
             memory.copy(frame.payload, to: received)
             guard received + frame.payload.count < size else {
-                return finish(command, .message(properties, body: ByteSlice(memory, offset: 0, count: size)))
+                return finish(command, content: .message(properties, body: ByteSlice(memory, offset: 0, count: size)))
             }
-            channels[frame.channel] = .body(command, properties, memory, size: size, received: received + frame.payload.count)
+            channels[frame.channel] = .body(
+                command, properties, memory, size: size, received: received + frame.payload.count)
             return nil
         case (.body, .dropped(let remaining)):
             guard frame.payload.count <= remaining else { throw CommandAssembler.longBody }
             channels[frame.channel] =
                 frame.payload.count == remaining ? nil : .dropped(remaining: remaining - UInt64(frame.payload.count))
             return nil
-        case (_, nil): throw AmqpError(.unexpectedFrame, "expected method frame, got non method frame instead")
+        case (_, nil):
+            throw AmqpError(.unexpectedFrame, explanation: "expected method frame, got non method frame instead")
         case (_, .header):
-            throw AmqpError(.unexpectedFrame, "expected content header for class 60, got non content header frame instead").at(
+            throw AmqpError(
+                .unexpectedFrame,
+                explanation: "expected content header for class 60, got non content header frame instead"
+            ).at(
                 .publish)
         case (_, .body), (_, .dropped):
-            throw AmqpError(.unexpectedFrame, "expected content body, got non content body frame instead").at(.publish)
+            throw AmqpError(.unexpectedFrame, explanation: "expected content body, got non content body frame instead")
+                .at(.publish)
         }
     }
 
-    private static let longBody = AmqpError(.frameError, "a body is longer than its content header says").at(.publish)
+    private static let longBody = AmqpError(.frameError, explanation: "a body is longer than its content header says")
+        .at(.publish)
 
-    private mutating func begin(_ publish: Command, _ header: ByteSlice) throws(AmqpError) -> Command? {
-        var (reader, command) = (FieldReader(header), publish)
-        let (classId, _, size) = (try reader.integer(UInt16.self), try reader.integer(UInt16.self), try reader.integer(UInt64.self))
+    private mutating func begin(_ publish: Command, header: ByteSlice) throws(AmqpError) -> Command? {
+        var reader = FieldReader(header)
+        var command = publish
+        let classId = try reader.integer(UInt16.self)
+        let _ = try reader.integer(UInt16.self)
+        let size = try reader.integer(UInt64.self)
         guard classId == 60 else {
-            throw AmqpError(.unexpectedFrame, "expected content header for class 60, got one for class \(classId) instead").at(
+            throw AmqpError(
+                .unexpectedFrame,
+                explanation: "expected content header for class 60, got one for class \(classId) instead"
+            ).at(
                 .publish)
         }
-        guard size <= CommandAssembler.bodyMax else {
+        guard size <= CommandAssembler.maxBodyBytes else {
             defer { channels[command.channel] = .dropped(remaining: size) }
-            return finish(command, .tooLarge(size))
+            return finish(command, content: .tooLarge(size))
         }
         var copy = ByteWriter(capacity: header.count)
         copy.write(header.dropFirst(12))
         let properties = try Properties(copy.finishSlice())
-        let added = header.count + (properties.headers?.weight ?? 0) + Int(size)
+        let added = header.count + (properties.headers?.memoryBytes ?? 0) + Int(size)
         try reserve(added)
         command.byteCount += added
-        guard size > 0 else { return finish(command, .message(properties, body: .empty)) }
+        guard size > 0 else { return finish(command, content: .message(properties, body: .empty)) }
         channels[command.channel] = .body(command, properties, nil, size: Int(size), received: 0)
         return nil
     }
 
     private mutating func reserve(_ count: Int) throws(AmqpError) {
-        guard awaitedCount + count <= CommandAssembler.incompleteMax else {
+        guard expectedBytes + count <= CommandAssembler.maxIncompleteBytes else {
             throw AmqpError(
                 .resourceError,
-                "the messages that the channels send at one time have more than \(CommandAssembler.incompleteMax) bytes")
+                explanation:
+                    "the messages that the channels send at one time have more than \(CommandAssembler.maxIncompleteBytes) bytes"
+            )
         }
-        awaitedCount += count
+        expectedBytes += count
     }
 
-    private mutating func finish(_ publish: Command, _ content: Command.Content) -> Command {
+    private mutating func finish(_ publish: Command, content: Command.Content) -> Command {
         var command = publish
-        (command.content, channels[command.channel]) = (content, nil)
-        awaitedCount -= command.byteCount
+        command.content = content
+        channels[command.channel] = nil
+        expectedBytes -= command.byteCount
         return command
     }
 }

@@ -1,10 +1,10 @@
-// Names, and the tables that arguments, headers and the properties of peers are. The letters of the types are RabbitMQ's, which differ from
-// those of the specification.
+// AMQP short strings and field tables, used for arguments, headers and peer properties. The type codes are RabbitMQ's,
+// which differ from the specification.
 
 package import Bytes
 
-/// A short string: at most 255 bytes. Two are equal if their bytes are, which is not so for Swift's strings.
-package struct Name: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
+/// A string of at most 255 bytes. Unlike `String`, it compares bytewise.
+package struct ShortString: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
     package let bytes: [UInt8]
 
     package init(_ bytes: some Sequence<UInt8>) {
@@ -23,7 +23,7 @@ package struct Name: Hashable, Sendable, ExpressibleByStringLiteral, CustomStrin
 
 package enum FieldValue: Hashable, Sendable {
     case bool(Bool)
-    /// `letter` says how wide it is on the wire.
+    /// The type code determines the width on the wire.
     case integer(Int64, letter: UInt8)
     /// A value that the broker only passes on and compares: a float, a decimal number, a time, bytes.
     case opaque([UInt8], letter: UInt8)
@@ -43,17 +43,18 @@ package enum FieldValue: Hashable, Sendable {
     var isTrue: Bool { self == .bool(true) }
     var table: FieldTable? { if case .table(let table) = self { table } else { nil } }
     var string: String? { if case .text(let bytes) = self { String(decoding: bytes, as: UTF8.self) } else { nil } }
-    /// A text that is short enough for a name.
-    var name: Name? { if case .text(let bytes) = self, bytes.count <= 255 { Name(bytes) } else { nil } }
+    /// The string value, if it fits a short string.
+    var name: ShortString? { if case .text(let bytes) = self, bytes.count <= 255 { ShortString(bytes) } else { nil } }
 
     /// Numbers are equal whatever their widths.
     func isEquivalent(to other: FieldValue) -> Bool { self == other || (number != nil && number == other.number) }
 
-    /// The value as exchanges compare it: a time is a number, bytes are a text, and no number has a width.
-    var plain: FieldValue {
-        guard case .opaque(let bytes, let letter) = self else { return number.map(FieldValue.long) ?? self }
+    /// The value as exchanges compare it: timestamps become integers, byte arrays become strings, and numbers are
+    /// widened.
+    var normalized: FieldValue {
+        guard case .opaque(let bytes, let typeCode) = self else { return number.map(FieldValue.long) ?? self }
         let bits = bytes.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
-        switch Unicode.Scalar(letter) {
+        switch Unicode.Scalar(typeCode) {
         case "x": return .text(bytes)
         case "T": return .long(Int(truncatingIfNeeded: bits))
         case "f":
@@ -63,13 +64,16 @@ package enum FieldValue: Hashable, Sendable {
         }
     }
 
-    private static func bytes(of bits: UInt64) -> [UInt8] { (0..<8).reversed().map { UInt8(truncatingIfNeeded: bits >> ($0 * 8)) } }
+    private static func bytes(of bits: UInt64) -> [UInt8] {
+        (0..<8).reversed().map { UInt8(truncatingIfNeeded: bits >> ($0 * 8)) }
+    }
 
-    /// The type as RabbitMQ's messages call it.
+    /// The type's name in RabbitMQ's error messages.
     var typeName: String {
         switch self {
         case .bool: "bool"
-        case .integer(_, let letter), .opaque(_, let letter): FieldValue.typeNames[Unicode.Scalar(letter)] ?? "binary"
+        case .integer(_, let typeCode), .opaque(_, let typeCode):
+            FieldValue.typeNames[Unicode.Scalar(typeCode)] ?? "binary"
         case .text: "longstr"
         case .void: "void"
         case .array: "array"
@@ -78,16 +82,17 @@ package enum FieldValue: Hashable, Sendable {
     }
 
     private static let typeNames: [Unicode.Scalar: String] = [
-        "b": "byte", "B": "unsignedbyte", "s": "short", "u": "unsignedshort", "I": "signedint", "i": "unsignedint", "l": "long",
+        "b": "byte", "B": "unsignedbyte", "s": "short", "u": "unsignedshort", "I": "signedint", "i": "unsignedint",
+        "l": "long",
         "f": "float", "d": "double", "D": "decimal", "T": "timestamp",
     ]
 
-    /// The value as messages show it.
-    var shown: String {
+    /// The value as shown in error messages.
+    var displayText: String {
         switch self {
         case .bool(let value): "\(value)"
         case .integer(let number, _): "\(number)"
-        case .text(let bytes): Name(bytes).description
+        case .text(let bytes): ShortString(bytes).description
         default: typeName
         }
     }
@@ -95,17 +100,17 @@ package enum FieldValue: Hashable, Sendable {
 
 package struct FieldTable: Hashable, Sendable, ExpressibleByDictionaryLiteral {
     package struct Field: Hashable, Sendable {
-        let name: Name
+        let name: ShortString
         var value: FieldValue
     }
 
-    /// In the order in which they came. Of two with one name the first counts.
+    /// In wire order. For duplicate names, the first wins.
     private(set) var fields: [Field] = []
 
     init(_ fields: [Field]) { self.fields = fields }
-    package init(dictionaryLiteral pairs: (Name, FieldValue)...) { fields = pairs.map(Field.init) }
+    package init(dictionaryLiteral pairs: (ShortString, FieldValue)...) { fields = pairs.map(Field.init) }
 
-    package subscript(name: Name) -> FieldValue? {
+    package subscript(name: ShortString) -> FieldValue? {
         get { fields.first { $0.name == name }?.value }
         set {
             fields.removeAll { $0.name == name }
@@ -113,19 +118,19 @@ package struct FieldTable: Hashable, Sendable, ExpressibleByDictionaryLiteral {
         }
     }
 
-    /// The same table whatever the order in which its fields came.
+    /// The table in canonical order.
     var sorted: FieldTable { FieldTable(fields.sorted { $0.name.bytes.lexicographicallyPrecedes($1.name.bytes) }) }
 
-    /// About what the table takes in memory.
-    var weight: Int { fields.reduce(0) { $0 + 96 + $1.name.bytes.count + $1.value.weight } }
+    /// Approximate memory use.
+    var memoryBytes: Int { fields.reduce(0) { $0 + 96 + $1.name.bytes.count + $1.value.memoryBytes } }
 }
 
 extension FieldValue {
-    fileprivate var weight: Int {
+    fileprivate var memoryBytes: Int {
         switch self {
         case .text(let bytes), .opaque(let bytes, _): 32 + bytes.count
-        case .array(let values): values.reduce(32) { $0 + 16 + $1.weight }
-        case .table(let table): 32 + table.weight
+        case .array(let values): values.reduce(32) { $0 + 16 + $1.memoryBytes }
+        case .table(let table): 32 + table.memoryBytes
         case .bool, .integer, .void: 0
         }
     }
@@ -133,33 +138,38 @@ extension FieldValue {
 
 /// Reads the fields of a frame. Whatever cannot be read is a frame error.
 package struct FieldReader {
-    /// Tables and arrays within each other.
-    private static let depthMax = 32
+    /// The nesting limit for tables and arrays.
+    private static let maxDepth = 32
 
     private(set) var rest: ByteSlice
     private let depth: Int
 
-    package init(_ bytes: ByteSlice, depth: Int = 0) { (rest, self.depth) = (bytes, depth) }
+    package init(_ bytes: ByteSlice, depth: Int = 0) {
+        rest = bytes
+        self.depth = depth
+    }
 
     var isAtEnd: Bool { rest.isEmpty }
 
     mutating func slice(_ count: Int) throws(AmqpError) -> ByteSlice {
-        guard count <= rest.count else { throw AmqpError(.frameError, "a field is longer than its frame") }
+        guard count <= rest.count else { throw AmqpError(.frameError, explanation: "a field is longer than its frame") }
         defer { rest = rest.dropFirst(count) }
         return rest.prefix(count)
     }
 
-    mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(_ type: Value.Type = Value.self) throws(AmqpError) -> Value {
+    mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(_ type: Value.Type = Value.self) throws(AmqpError)
+        -> Value
+    {
         try slice(MemoryLayout<Value>.size).load(Value.self, at: 0)
     }
 
-    mutating func name() throws(AmqpError) -> Name { Name(try slice(Int(try integer(UInt8.self)))) }
+    mutating func name() throws(AmqpError) -> ShortString { ShortString(try slice(Int(try integer(UInt8.self)))) }
 
     mutating func skipName() throws(AmqpError) { _ = try slice(Int(try integer(UInt8.self))) }
 
     mutating func longText() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
 
-    /// Up to eight bits that follow each other, the first one lowest.
+    /// Reads up to eight packed bits, least significant first.
     mutating func bits() throws(AmqpError) -> [Bool] {
         let octet: UInt8 = try integer()
         return (0..<8).map { octet >> $0 & 1 == 1 }
@@ -178,41 +188,44 @@ package struct FieldReader {
     }
 
     private mutating func nested() throws(AmqpError) -> FieldReader {
-        guard depth < FieldReader.depthMax else {
-            throw AmqpError(.frameError, "tables and arrays lie more than \(FieldReader.depthMax) deep within each other")
+        guard depth < FieldReader.maxDepth else {
+            throw AmqpError(
+                .frameError,
+                explanation: "tables and arrays lie more than \(FieldReader.maxDepth) deep within each other")
         }
         return FieldReader(try longText(), depth: depth + 1)
     }
 
     private mutating func value() throws(AmqpError) -> FieldValue {
-        let letter: UInt8 = try integer()
-        switch Unicode.Scalar(letter) {
+        let typeCode: UInt8 = try integer()
+        switch Unicode.Scalar(typeCode) {
         case "t": return .bool(try integer(UInt8.self) != 0)
-        case "b": return .integer(Int64(try integer(Int8.self)), letter: letter)
-        case "B": return .integer(Int64(try integer(UInt8.self)), letter: letter)
-        case "s": return .integer(Int64(try integer(Int16.self)), letter: letter)
-        case "u": return .integer(Int64(try integer(UInt16.self)), letter: letter)
-        case "I": return .integer(Int64(try integer(Int32.self)), letter: letter)
-        case "i": return .integer(Int64(try integer(UInt32.self)), letter: letter)
+        case "b": return .integer(Int64(try integer(Int8.self)), letter: typeCode)
+        case "B": return .integer(Int64(try integer(UInt8.self)), letter: typeCode)
+        case "s": return .integer(Int64(try integer(Int16.self)), letter: typeCode)
+        case "u": return .integer(Int64(try integer(UInt16.self)), letter: typeCode)
+        case "I": return .integer(Int64(try integer(Int32.self)), letter: typeCode)
+        case "i": return .integer(Int64(try integer(UInt32.self)), letter: typeCode)
         case "l", "L": return .integer(try integer(), letter: UInt8(ascii: "l"))
-        case "f": return .opaque(try slice(4).array, letter: letter)
-        case "D": return .opaque(try slice(5).array, letter: letter)
-        case "d", "T": return .opaque(try slice(8).array, letter: letter)
-        case "x": return .opaque(try longText().array, letter: letter)
+        case "f": return .opaque(try slice(4).array, letter: typeCode)
+        case "D": return .opaque(try slice(5).array, letter: typeCode)
+        case "d", "T": return .opaque(try slice(8).array, letter: typeCode)
+        case "x": return .opaque(try longText().array, letter: typeCode)
         case "S": return .text(try longText().array)
         case "V": return .void
         case "F": return .table(try table())
         case "A":
-            var (inner, values) = (try nested(), [FieldValue]())
+            var inner = try nested()
+            var values: [FieldValue] = []
             while !inner.isAtEnd { values.append(try inner.value()) }
             return .array(values)
-        default: throw AmqpError(.frameError, "a table has a value of the unknown type \(letter)")
+        default: throw AmqpError(.frameError, explanation: "a table has a value of the unknown type \(typeCode)")
         }
     }
 }
 
 extension ByteWriter {
-    mutating func write(name: Name) {
+    mutating func write(name: ShortString) {
         writeInteger(UInt8(clamping: name.bytes.count))
         write(name.bytes)
     }
@@ -243,17 +256,17 @@ extension ByteWriter {
     private mutating func write(value: FieldValue) {
         switch value {
         case .bool(let value): write([UInt8(ascii: "t"), value ? 1 : 0])
-        case .integer(let number, let letter):
-            writeInteger(letter)
-            switch Unicode.Scalar(letter) {
+        case .integer(let number, let typeCode):
+            writeInteger(typeCode)
+            switch Unicode.Scalar(typeCode) {
             case "b", "B": writeInteger(UInt8(truncatingIfNeeded: number))
             case "s", "u": writeInteger(UInt16(truncatingIfNeeded: number))
             case "I", "i": writeInteger(UInt32(truncatingIfNeeded: number))
             default: writeInteger(number)
             }
-        case .opaque(let bytes, let letter):
-            writeInteger(letter)
-            if letter == UInt8(ascii: "x") { write(long: bytes) } else { write(bytes) }
+        case .opaque(let bytes, let typeCode):
+            writeInteger(typeCode)
+            if typeCode == UInt8(ascii: "x") { write(long: bytes) } else { write(bytes) }
         case .text(let bytes):
             writeInteger(UInt8(ascii: "S"))
             write(long: bytes)

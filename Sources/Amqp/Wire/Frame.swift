@@ -1,4 +1,4 @@
-// Frames: how a stream is cut into them, and how those of the broker are made.
+// AMQP frame parsing and encoding.
 //
 //     +----------+-------------+----------+---------------+------+
 //     | type (1) | channel (2) | size (4) | payload, size | 0xCE |
@@ -14,22 +14,22 @@ package struct Frame {
         case heartbeat = 8
     }
 
-    /// What a client sends first, and what one gets that sends anything else.
+    /// The first bytes from a client. Also the response to any other protocol header.
     static let protocolHeader = ByteSlice(Array("AMQP".utf8) + [0, 0, 9, 1])
     static let heartbeat = ByteSlice([8, 0, 0, 0, 0, 0, 0, end])
     /// Bytes of a frame beside its payload.
     static let overhead = 8
-    fileprivate static let headCount = 7
+    fileprivate static let headerBytes = 7
     fileprivate static let end: UInt8 = 0xCE
 
     let kind: Kind
     let channel: UInt16
-    /// A view of the loop's memory, which is not to be kept.
+    /// A view of the event loop's receive buffer. Do not retain it.
     let payload: ByteSlice
 
-    static func method(_ id: MethodId, on channel: UInt16, _ fields: (inout ByteWriter) -> Void = { _ in }) -> ByteSlice {
+    static func method(_ id: MethodId, on channel: UInt16, fields: (inout ByteWriter) -> Void = { _ in }) -> ByteSlice {
         var writer = ByteWriter(capacity: 64)
-        writer.writeHead(.method, channel, size: 0)
+        writer.writeHead(.method, channel: channel, size: 0)
         writer.writeInteger(id.classId)
         writer.writeInteger(id.methodId)
         fields(&writer)
@@ -41,25 +41,25 @@ package struct Frame {
 
     /// The method that closes a channel, or on channel 0 the connection.
     static func close(_ error: AmqpError, on channel: UInt16) -> ByteSlice {
-        method(channel == 0 ? MethodId(10, 50) : MethodId(20, 40), on: channel) {
+        method(channel == 0 ? MethodId(10, methodId: 50) : MethodId(20, methodId: 40), on: channel) {
             $0.writeInteger(error.code.rawValue)
-            $0.write(name: Name(cutting: error.text))
+            $0.write(name: ShortString(truncating: error.text))
             $0.writeInteger(error.method.classId)
             $0.writeInteger(error.method.methodId)
         }
     }
 
     /// The frames that follow a method with content. Large parts of the body are not copied.
-    static func content(_ properties: ByteSlice, _ body: ByteSlice, on channel: UInt16, frameMax: Int) -> [Outgoing] {
-        var writer = ByteWriter(capacity: 40 + properties.count + min(body.count, ByteWriter.copiedSpliceMax))
-        writer.writeHead(.contentHeader, channel, size: 12 + properties.count)
+    static func content(_ properties: ByteSlice, body: ByteSlice, on channel: UInt16, maxFrame: Int) -> [Outgoing] {
+        var writer = ByteWriter(capacity: 40 + properties.count + min(body.count, ByteWriter.maxCopiedSplice))
+        writer.writeHead(.contentHeader, channel: channel, size: 12 + properties.count)
         writer.writeInteger(UInt32(60) << 16)
         writer.writeInteger(Int64(body.count))
         writer.write(properties)
         writer.writeInteger(end)
-        for start in stride(from: 0, to: body.count, by: frameMax - overhead) {
-            let part = body.dropFirst(start).prefix(frameMax - overhead)
-            writer.writeHead(.body, channel, size: part.count)
+        for start in stride(from: 0, to: body.count, by: maxFrame - overhead) {
+            let part = body.dropFirst(start).prefix(maxFrame - overhead)
+            writer.writeHead(.body, channel: channel, size: part.count)
             writer.splice(part)
             writer.writeInteger(end)
         }
@@ -68,44 +68,47 @@ package struct Frame {
 }
 
 extension ByteWriter {
-    fileprivate mutating func writeHead(_ kind: Frame.Kind, _ channel: UInt16, size: Int) {
+    fileprivate mutating func writeHead(_ kind: Frame.Kind, channel: UInt16, size: Int) {
         writeInteger(kind.rawValue)
         writeInteger(channel)
         writeInteger(UInt32(clamping: size))
     }
 }
 
-extension Name {
-    /// As much of `text` as fits, without a part of a character.
-    init(cutting text: String) {
+extension ShortString {
+    /// Truncates `text` at a character boundary.
+    init(truncating text: String) {
         var bytes = Array(text.utf8.prefix(256))
         if bytes.count > 255 { while let last = bytes.popLast(), last & 0xC0 == 0x80 {} }
         self.init(bytes)
     }
 }
 
-/// Cuts received bytes into frames. It keeps a copy of an incomplete one, which is never longer than `frameMax`.
+/// Cuts received bytes into frames. It keeps a copy of an incomplete one, which is never longer than `maxFrame`.
 package struct FrameReader {
     /// The longest frame, with its head and end.
-    var frameMax: Int
+    var maxFrame: Int
     private var partial: [UInt8] = []
     /// The length of the incomplete frame; 0 if there is none, or if its head is incomplete.
-    private(set) var awaitedCount = 0
+    private(set) var expectedBytes = 0
 
-    package init(frameMax: Int) { self.frameMax = frameMax }
+    package init(maxFrame: Int) { self.maxFrame = maxFrame }
 
     /// Takes the next frame from `bytes`; nil if they end before that.
     package mutating func next(from bytes: inout ByteSlice) throws(AmqpError) -> Frame? {
-        if partial.isEmpty, bytes.count >= Frame.headCount, case let count = try length(bytes), count <= bytes.count {
+        if partial.isEmpty, bytes.count >= Frame.headerBytes, case let count = try length(bytes), count <= bytes.count {
             defer { bytes = bytes.dropFirst(count) }
             return try frame(bytes.prefix(count))
         }
-        if awaitedCount == 0 {
-            guard fill(to: Frame.headCount, from: &bytes) else { return nil }
-            awaitedCount = try length(ByteSlice(partial))
+        if expectedBytes == 0 {
+            guard fill(to: Frame.headerBytes, from: &bytes) else { return nil }
+            expectedBytes = try length(ByteSlice(partial))
         }
-        guard fill(to: awaitedCount, from: &bytes) else { return nil }
-        defer { (partial, awaitedCount) = ([], 0) }
+        guard fill(to: expectedBytes, from: &bytes) else { return nil }
+        defer {
+            partial = []
+            expectedBytes = 0
+        }
         return try frame(ByteSlice(partial))
     }
 
@@ -118,15 +121,21 @@ package struct FrameReader {
 
     private func length(_ head: ByteSlice) throws(AmqpError) -> Int {
         let count = Int(head.load(UInt32.self, at: 3)) + Frame.overhead
-        guard count <= frameMax else {
-            throw AmqpError(.frameError, "a frame has \(count) bytes, and may have \(frameMax) (frame_max)")
+        guard count <= maxFrame else {
+            throw AmqpError(
+                .frameError, explanation: "a frame has \(count) bytes, and may have \(maxFrame) (frame_max)")
         }
         return count
     }
 
     private func frame(_ bytes: ByteSlice) throws(AmqpError) -> Frame {
-        guard bytes[bytes.count - 1] == Frame.end else { throw AmqpError(.frameError, "a frame does not end with the byte 0xCE") }
-        guard let kind = Frame.Kind(rawValue: bytes[0]) else { throw AmqpError(.frameError, "unknown frame type \(bytes[0])") }
-        return Frame(kind: kind, channel: bytes.load(UInt16.self, at: 1), payload: bytes[Frame.headCount..<bytes.count - 1])
+        guard bytes[bytes.count - 1] == Frame.end else {
+            throw AmqpError(.frameError, explanation: "a frame does not end with the byte 0xCE")
+        }
+        guard let kind = Frame.Kind(rawValue: bytes[0]) else {
+            throw AmqpError(.frameError, explanation: "unknown frame type \(bytes[0])")
+        }
+        return Frame(
+            kind: kind, channel: bytes.load(UInt16.self, at: 1), payload: bytes[Frame.headerBytes..<bytes.count - 1])
     }
 }

@@ -1,28 +1,29 @@
-// The properties of a message. What a client has not set stays unset, and what it has set goes out as it came.
+// AMQP basic properties. Unset properties stay unset, and the others are delivered exactly as published.
 
 package import Bytes
 
 package struct Properties: Equatable, Sendable {
     /// In the order of their flags, the highest bit first.
     enum Key: Int, CaseIterable {
-        case contentType, contentEncoding, headers, deliveryMode, priority, correlationId, replyTo, expiration, messageId, timestamp
+        case contentType, contentEncoding, headers, deliveryMode, priority, correlationId, replyTo, expiration,
+            messageId, timestamp
         case type, userId, appId, clusterId
 
         fileprivate var flag: UInt16 { 1 << (15 - rawValue) }
     }
 
     package var headers: FieldTable? {
-        didSet { unchanged = nil }
+        didSet { originalBytes = nil }
     }
-    /// The bytes that were read, until something is set.
-    private var unchanged: ByteSlice?
-    /// All others: the bytes of a text or of a number.
-    private var values: [(key: Key, value: Name)] = []
+    /// The original encoding, until a property is modified.
+    private var originalBytes: ByteSlice?
+    /// The raw bytes of every property except the headers.
+    private var values: [(key: Key, value: ShortString)] = []
 
-    subscript(key: Key) -> Name? {
+    subscript(key: Key) -> ShortString? {
         get { values.first { $0.key == key }?.value }
         set {
-            unchanged = nil
+            originalBytes = nil
             values.removeAll { $0.key == key }
             if let newValue { values.append((key, newValue)) }
         }
@@ -39,13 +40,15 @@ package struct Properties: Equatable, Sendable {
         for key in Key.allCases where flags & key.flag != 0 {
             switch key {
             case .headers: headers = try reader.table()
-            case .deliveryMode, .priority: values.append((key, Name(try reader.slice(1))))
-            case .timestamp: values.append((key, Name(try reader.slice(8))))
+            case .deliveryMode, .priority: values.append((key, ShortString(try reader.slice(1))))
+            case .timestamp: values.append((key, ShortString(try reader.slice(8))))
             default: values.append((key, try reader.name()))
             }
         }
-        guard reader.isAtEnd else { throw AmqpError(.frameError, "a content header has bytes behind its properties") }
-        unchanged = bytes
+        guard reader.isAtEnd else {
+            throw AmqpError(.frameError, explanation: "a content header has bytes behind its properties")
+        }
+        originalBytes = bytes
     }
 
     /// Reads the priority alone.
@@ -63,7 +66,7 @@ package struct Properties: Equatable, Sendable {
     }
 
     package var encoded: ByteSlice {
-        if let unchanged { return unchanged }
+        if let originalBytes { return originalBytes }
         var writer = ByteWriter(capacity: 64)
         writer.writeInteger(values.reduce(headers == nil ? 0 : Key.headers.flag) { $0 | $1.key.flag })
         for key in Key.allCases {

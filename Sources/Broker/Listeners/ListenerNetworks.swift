@@ -1,5 +1,5 @@
-// The networks of the listeners with TLS or logins, made from the keys `ssl.…` and `sasl.…` of the configuration. Certificates may change
-// while the node runs: at SIGHUP, and by AlterConfigs (KIP-226). New connections have the new ones, open ones keep theirs.
+// TLS and SASL transports for the listeners, built from the `ssl.*` and `sasl.*` settings. SIGHUP and AlterConfigs
+// (KIP-226) reload certificates, for new connections only.
 
 import Basics
 import ClusterImage
@@ -9,7 +9,7 @@ import Metadata
 import Security
 import Synchronization
 
-/// Any thread may call.
+/// Thread-safe.
 final class ListenerNetworks: ListenerSecurity {
     private struct Contexts: Sendable {
         /// Nil for the listener of other nodes' controllers.
@@ -19,7 +19,7 @@ final class ListenerNetworks: ListenerSecurity {
 
     private struct State: Sendable {
         var contexts: [String: Contexts] = [:]
-        /// What was changed while the node runs; `ListenerKey.isStore` says which keys.
+        /// Dynamic overrides of the settings selected by `ListenerKey.isStore`.
         var changes: [String: String] = [:]
         var failureCounts: [String: Int] = [:]
     }
@@ -37,42 +37,45 @@ final class ListenerNetworks: ListenerSecurity {
     private let secure: [String: SecureNetwork]
     let networks: [String: any Network]
     /// One thread at a time reads certificates, so that the last one to do so has the newest settings.
-    private let reading = Mutex(())
+    private let reloadLock = Mutex(())
 
-    init(_ environment: Environment, _ node: NodeConfiguration, _ logger: Logger) throws(StartFailure) {
-        (self.environment, self.node, self.logger) = (environment, node, logger)
+    init(_ environment: Environment, node: NodeConfiguration, logger: Logger) throws(StartFailure) {
+        self.environment = environment
+        self.node = node
+        self.logger = logger
         let state = SharedState()
         self.state = state
         var secure: [String: SecureNetwork] = [:]
         for listener in node.encryptedListeners {
             do throws(SecurityError) {
-                let contexts = try ListenerNetworks.load(environment, node, listener, [:])
+                let contexts = try ListenerNetworks.load(environment, node: node, listener: listener, changes: [:])
                 state.value.withLock { $0.contexts[listener] = contexts }
                 secure[listener] = SecureNetwork(
                     environment.network, server: contexts.server, client: contexts.client,
-                    identify: try ListenerNetworks.identification(node, listener)
+                    identify: try ListenerNetworks.identification(node, listener: listener)
                 ) { peer, reason in
                     state.value.withLock { $0.failureCounts[listener, default: 0] += 1 }
                     logger.warning(
-                        "connection", "a client could not begin an encrypted connection",
-                        [("listener", listener), ("peer", peer.host), ("reason", "\(reason)")], atMostEvery: .seconds(10))
+                        "connection", message: "a client could not begin an encrypted connection",
+                        fields: [("listener", listener), ("peer", peer.host), ("reason", "\(reason)")],
+                        atMostEvery: .seconds(10))
                 }
             } catch {
                 throw .refused("the listener \(listener) cannot have TLS: \(error)")
             }
         }
         self.secure = secure
-        networks = try ListenerNetworks.withLogins(secure, environment, node)
+        networks = try ListenerNetworks.withAuthentication(secure, environment: environment, node: node)
     }
 
-    private static func withLogins(
-        _ secure: [String: SecureNetwork], _ environment: Environment, _ node: NodeConfiguration
+    private static func withAuthentication(
+        _ secure: [String: SecureNetwork], environment: Environment, node: NodeConfiguration
     ) throws(StartFailure) -> [String: any Network] {
         var networks: [String: any Network] = secure
         for listener in node.saslListeners {
             do throws(SecurityError) {
-                guard let account = try SaslAccount(environment, node, listener) else { continue }
-                networks[listener] = LoginNetwork(secure[listener] ?? environment.network, account)
+                guard let account = try SaslAccount(environment, node: node, listener: listener) else { continue }
+                networks[listener] = SaslNetwork(secure[listener] ?? environment.network, account: account)
             } catch {
                 throw .refused("this node cannot log in at the listener \(listener) of others: \(error)")
             }
@@ -80,8 +83,10 @@ final class ListenerNetworks: ListenerSecurity {
         return networks
     }
 
-    /// Where clients log in, a certificate names nobody.
-    private static func identification(_ node: NodeConfiguration, _ listener: String) throws(SecurityError) -> Identification {
+    /// Maps client certificates to principals. SASL listeners ignore the certificate's identity.
+    private static func identification(_ node: NodeConfiguration, listener: String) throws(SecurityError)
+        -> CertificatePrincipalMapper
+    {
         if node.saslListeners.contains(listener) { return { _ in .anonymous } }
         let given = node.value("ssl.principal.mapping.rules", for: listener)
         let rules: PrincipalRules
@@ -96,19 +101,21 @@ final class ListenerNetworks: ListenerSecurity {
     }
 
     private static func load(
-        _ environment: Environment, _ node: NodeConfiguration, _ listener: String, _ changes: [String: String]
+        _ environment: Environment, node: NodeConfiguration, listener: String, changes: [String: String]
     ) throws(SecurityError) -> Contexts {
-        let settings = try TlsSettings(node, listener, changes, environment.fileSystem)
+        let settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
         let listens = (node.listeners + node.amqpListeners).contains { $0.name == listener }
         return Contexts(
-            server: listens ? try TlsContext(settings, isServer: true) : nil, client: try TlsContext(settings, isServer: false))
+            server: listens ? try TlsContext(settings, isServer: true) : nil,
+            client: try TlsContext(settings, isServer: false))
     }
 
-    /// What a client in this process needs to connect to `listener`. Without a trust store it trusts the listener's own certificate alone.
+    /// What a client in this process needs to connect to `listener`. Without a trust store it trusts the listener's own
+    /// certificate alone.
     func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
         guard secure[listener] != nil else { return nil }
         let changes = state.value.withLock { $0.changes }
-        var settings = try TlsSettings(node, listener, changes, environment.fileSystem)
+        var settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
         if settings.trusted == nil {
             settings.trusted = settings.identity
             settings.checksHostName = false
@@ -120,7 +127,8 @@ final class ListenerNetworks: ListenerSecurity {
         state.value.withLock { state in
             state.contexts.compactMap { name, contexts in
                 contexts.server?.certificate.map {
-                    EncryptedListener(name: name, end: $0.end, failureCount: state.failureCounts[name, default: 0])
+                    EncryptedListener(
+                        name: name, expiresAt: $0.expiresAt, failureCount: state.failureCounts[name, default: 0])
                 }
             }
         }.sorted { $0.name < $1.name }
@@ -128,15 +136,15 @@ final class ListenerNetworks: ListenerSecurity {
 
     // MARK: New certificates
 
-    func readCertificates() {
-        reading.withLock { _ in
+    func reloadCertificates() {
+        reloadLock.withLock { _ in
             for listener in secure.keys.sorted() { replace(listener, skipsChecks: true) }
         }
     }
 
-    /// Uses what the metadata say of this node's certificates. `isStart` tells that the node accepts no connection yet.
+    /// Applies this node's dynamic certificate settings. `isStart` means that it accepts no connections yet.
     func apply(_ image: ClusterImage, isStart: Bool = false) {
-        let changes = image.configuration(.broker, String(node.nodeId)).filter { ListenerKey.isStore($0.key) }
+        let changes = image.configuration(.broker, name: String(node.nodeId)).filter { ListenerKey.isStore($0.key) }
         let before = state.value.withLock { state in
             defer { state.changes = changes }
             return state.changes
@@ -146,24 +154,24 @@ final class ListenerNetworks: ListenerSecurity {
         guard !listeners.isEmpty else { return }
         guard !isStart else { return listeners.forEach { replace($0, skipsChecks: true) } }
         environment.pool.run {
-            self.reading.withLock { _ in listeners.forEach { self.replace($0, skipsChecks: false) } }
+            self.reloadLock.withLock { _ in listeners.forEach { self.replace($0, skipsChecks: false) } }
         }
     }
 
-    /// Reads the certificates of a listener. If they cannot be used, the former ones stay. Without `skipsChecks` they must also
-    /// pass `require`.
+    /// Reads the certificates of a listener. If they cannot be used, the former ones stay. Without `skipsChecks` they
+    /// must also pass `validateReplacement`.
     private func replace(_ listener: String, skipsChecks: Bool) {
         let (before, changes) = state.value.withLock { ($0.contexts[listener], $0.changes) }
         do throws(SecurityError) {
-            let next = try ListenerNetworks.load(environment, node, listener, changes)
-            if !skipsChecks, let before { try require(next, after: before, listener) }
+            let next = try ListenerNetworks.load(environment, node: node, listener: listener, changes: changes)
+            if !skipsChecks, let before { try validateReplacement(next, after: before, listener: listener) }
             state.value.withLock { $0.contexts[listener] = next }
             secure[listener]?.replace(server: next.server, client: next.client)
-            logger.info("broker", "read the certificates again", [("listener", listener)])
+            logger.info("broker", message: "read the certificates again", fields: [("listener", listener)])
         } catch {
             logger.error(
-                "broker", "cannot read the certificates again; the former ones stay in use",
-                [("listener", listener), ("reason", "\(error)")])
+                "broker", message: "cannot read the certificates again; the former ones stay in use",
+                fields: [("listener", listener), ("reason", "\(error)")])
         }
     }
 
@@ -174,7 +182,9 @@ final class ListenerNetworks: ListenerSecurity {
                 return "\(key): \(listener) is no listener of this broker with TLS"
             }
             do throws(SecurityError) {
-                try require(try ListenerNetworks.load(environment, node, listener, settings), after: before, listener)
+                try validateReplacement(
+                    try ListenerNetworks.load(environment, node: node, listener: listener, changes: settings),
+                    after: before, listener: listener)
             } catch {
                 return "\(error)"
             }
@@ -183,7 +193,7 @@ final class ListenerNetworks: ListenerSecurity {
     }
 
     /// Throws if clients or other nodes could not connect any more.
-    private func require(_ next: Contexts, after before: Contexts, _ listener: String) throws(SecurityError) {
+    private func validateReplacement(_ next: Contexts, after before: Contexts, listener: String) throws(SecurityError) {
         func isAllowed(_ key: String) -> Bool { node.value(key, for: listener).map { isTrue($0.value) } ?? false }
         if let old = before.server?.certificate, let new = next.server?.certificate,
             let rejection = old.rejection(
@@ -196,7 +206,7 @@ final class ListenerNetworks: ListenerSecurity {
             throw SecurityError("the listener \(listener) has no trust store; one can only be added with a restart")
         }
         // Nodes with old and with new certificates must reach each other.
-        guard node.hasQuorumPeers, node.ownMechanism(for: listener) != nil, let oldServer = before.server,
+        guard node.hasQuorumPeers, node.outboundMechanism(for: listener) != nil, let oldServer = before.server,
             let newServer = next.server
         else {
             return
@@ -205,7 +215,8 @@ final class ListenerNetworks: ListenerSecurity {
             try TlsContext.requireHandshake(client: next.client, server: oldServer)
             try TlsContext.requireHandshake(client: before.client, server: newServer)
         } catch {
-            throw SecurityError("nodes with the present and with the new certificates could not connect to each other: \(error)")
+            throw SecurityError(
+                "nodes with the present and with the new certificates could not connect to each other: \(error)")
         }
     }
 }
@@ -213,7 +224,7 @@ final class ListenerNetworks: ListenerSecurity {
 extension TlsSettings {
     /// The settings of `listener`, with the content of the files that they name.
     fileprivate init(
-        _ node: NodeConfiguration, _ listener: String, _ changes: [String: String], _ files: any FileSystem
+        _ node: NodeConfiguration, listener: String, changes: [String: String], files: any FileSystem
     ) throws(SecurityError) {
         self.init()
         func value(_ key: String) -> String? {
@@ -225,8 +236,10 @@ extension TlsSettings {
             guard let path = value(location) else {
                 return value(text).map { TlsStore(source: name(text), content: pemLines($0)) }
             }
-            guard value(text) == nil else { throw SecurityError("\(name(location)) and \(name(text)) are both set; keep one") }
-            return try TlsStore(key: name(location), path: path, files)
+            guard value(text) == nil else {
+                throw SecurityError("\(name(location)) and \(name(text)) are both set; keep one")
+            }
+            return try TlsStore(key: name(location), path: path, files: files)
         }
         identity = try store("ssl.keystore.location", "ssl.keystore.certificate.chain")
         if value("ssl.keystore.location") == nil { identity?.key = value("ssl.keystore.key").map(pemLines) }
@@ -234,7 +247,7 @@ extension TlsSettings {
         identity?.keyPassword = value("ssl.key.password")
         trusted = try store("ssl.truststore.location", "ssl.truststore.certificates")
         trusted?.password = value("ssl.truststore.password")
-        clientCertificate = node.clientCertificates(for: listener).flatMap { ClientCertificate(rawValue: $0) } ?? .none
+        clientCertificate = node.sslClientAuth(for: listener).flatMap { ClientCertificate(rawValue: $0) } ?? .none
         checksHostName = value("ssl.endpoint.identification.algorithm") != nil
         protocols = splitList(value("ssl.enabled.protocols") ?? "TLSv1.2,TLSv1.3")
         ciphers = splitList(value("ssl.cipher.suites") ?? "")

@@ -1,5 +1,5 @@
-// `ssl.principal.mapping.rules`: how the name in a certificate becomes the name of a user. The rules are separated by commas or lines, and
-// the first whose expression matches the whole name counts:
+// Implements `ssl.principal.mapping.rules`, which maps a certificate's distinguished name to a user name. Rules are
+// separated by commas or newlines; the first that matches the whole name applies:
 //
 //     RULE:^CN=([^,]+),OU=ops.*$/$1/L, DEFAULT
 //
@@ -36,8 +36,10 @@ package struct PrincipalRules: Sendable {
                 rest = rest.dropFirst("DEFAULT".count)
             } else if rest.hasPrefix("RULE:") {
                 rest = rest.dropFirst("RULE:".count)
-                guard let pattern = PrincipalRules.takePart(&rest), let replacement = PrincipalRules.takePart(&rest) else {
-                    throw SecurityError("'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
+                guard let pattern = PrincipalRules.takePart(&rest), let replacement = PrincipalRules.takePart(&rest)
+                else {
+                    throw SecurityError(
+                        "'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
                 }
                 let compiled = try PrincipalRules.checked { () throws(NamePatternProblem) in try JavaPattern(pattern) }
                 let parts = try PrincipalRules.parts(replacement, groupCount: compiled.groupCount)
@@ -53,7 +55,9 @@ package struct PrincipalRules: Sendable {
                 throw SecurityError("'\(rest)' follows the rule '\(start.dropLast(rest.count))'; expected a comma")
             }
         }
-        guard !rules.isEmpty else { throw SecurityError("there is no rule, so that nobody could connect; expected DEFAULT") }
+        guard !rules.isEmpty else {
+            throw SecurityError("there is no rule, so that nobody could connect; expected DEFAULT")
+        }
     }
 
     /// Takes the text up to the next `/` that has no backslash.
@@ -85,10 +89,13 @@ package struct PrincipalRules: Sendable {
                 continue
             }
             guard var group = rest.first?.wholeNumberValue else {
-                throw SecurityError("'\(replacement)' has a $ without a number; expected $1 for the first group, or \\$")
+                throw SecurityError(
+                    "'\(replacement)' has a $ without a number; expected $1 for the first group, or \\$")
             }
             guard group <= groupCount else {
-                guard groupCount > 0 else { throw SecurityError("'\(replacement)' names a group, and the expression has none") }
+                guard groupCount > 0 else {
+                    throw SecurityError("'\(replacement)' names a group, and the expression has none")
+                }
                 text.append(next)
                 continue
             }
@@ -108,9 +115,12 @@ package struct PrincipalRules: Sendable {
         let bytes = Array(name.utf8)
         for rule in rules {
             guard case .pattern(let pattern, let parts, let letterCase) = rule else { return name }
-            guard try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isWhole: true) }) != nil
+            guard
+                try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isAnchored: true)
+                    }) != nil
             else { continue }
-            let user = String(decoding: try PrincipalRules.replaced(bytes, pattern, parts), as: UTF8.self)
+            let user = String(
+                decoding: try PrincipalRules.replaced(bytes, pattern: pattern, parts: parts), as: UTF8.self)
             return letterCase == .lower ? user.lowercased() : letterCase == .upper ? user.uppercased() : user
         }
         throw SecurityError("no rule of ssl.principal.mapping.rules is for the certificate of \(name)")
@@ -124,11 +134,13 @@ package struct PrincipalRules: Sendable {
         }
     }
 
-    /// Replaces every match, as Java does. An expression that also matches the empty text, such as `.*`, matches a second time at
-    /// the end of the name.
-    private static func replaced(_ name: [UInt8], _ pattern: JavaPattern, _ parts: [Part]) throws(SecurityError) -> [UInt8] {
+    /// Replaces every match, as Java does. An expression that also matches the empty text, such as `.*`, matches a
+    /// second time at the end of the name.
+    private static func replaced(_ name: [UInt8], pattern: JavaPattern, parts: [Part]) throws(SecurityError) -> [UInt8]
+    {
         var result: [UInt8] = []
-        var (done, start) = (0, 0)
+        var done = 0
+        var start = 0
         while start <= name.count,
             let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }),
             let match = groups[0]
@@ -141,13 +153,13 @@ package struct PrincipalRules: Sendable {
                 }
             }
             done = match.upperBound
-            start = match.isEmpty ? PrincipalRules.characterEnd(name, match.upperBound) : match.upperBound
+            start = match.isEmpty ? PrincipalRules.characterEnd(name, index: match.upperBound) : match.upperBound
         }
         return result + name[done...]
     }
 
     /// Returns the end of the character that begins at `index`.
-    private static func characterEnd(_ name: [UInt8], _ index: Int) -> Int {
+    private static func characterEnd(_ name: [UInt8], index: Int) -> Int {
         var end = index + 1
         while end < name.count, name[end] & 0xc0 == 0x80 { end += 1 }
         return end

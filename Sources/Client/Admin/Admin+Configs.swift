@@ -1,12 +1,13 @@
-// Configurations of topics, brokers and groups.
+// Describes and alters topic, broker and group configurations. Martlet's diagnostic queries also use DescribeConfigs,
+// with private resource types.
 
 package import Basics
 import WireProtocol
 
-/// The owner of a configuration. `type` is the number in the protocol.
+/// The target of a DescribeConfigs or IncrementalAlterConfigs request. `type` is its resource type on the wire.
 package enum ConfigResource: Hashable, Sendable {
     case topic(String)
-    /// Nil means the default of all brokers.
+    /// Nil means the cluster-wide broker defaults.
     case broker(NodeId?)
     case group(String)
     /// The metrics of a Martlet broker.
@@ -19,17 +20,17 @@ package enum ConfigResource: Hashable, Sendable {
     case connections(NodeId)
     /// The recent changes of the cluster, from a Martlet broker.
     case events(NodeId)
-    /// The recent requests that a Martlet broker rejected since a client lacked a right.
+    /// Recent requests that a Martlet broker denied because the client lacked a permission.
     case rejections(NodeId)
     /// The open ports of a Martlet broker.
     case ports(NodeId)
-    /// Which metrics clients shall push, by the name of the subscription.
+    /// A client metrics subscription, by name.
     case subscription(String)
-    /// A request of the management API of AMQP, by its method and target.
+    /// An AMQP management API request, identified by its HTTP method and target.
     case amqp(String)
-    /// A list or a description in the bucket, from any Martlet broker.
+    /// A query that lists or describes the tiered storage bucket's contents. Any Martlet broker can serve it.
     case bucket(String)
-    /// The plan of the balance, from a Martlet broker.
+    /// The balancer's plan, from a Martlet broker.
     case balance(NodeId)
 
     package var type: Int8 {
@@ -53,7 +54,8 @@ package enum ConfigResource: Hashable, Sendable {
 
     package var name: String {
         switch self {
-        case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _), .subscription(let name),
+        case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _),
+            .subscription(let name),
             .amqp(let name), .bucket(let name):
             name
         case .broker(let id): id.map { "\($0)" } ?? ""
@@ -62,7 +64,7 @@ package enum ConfigResource: Hashable, Sendable {
         }
     }
 
-    /// The name in messages.
+    /// The resource's display name in error messages.
     package var title: String {
         switch self {
         case .topic(let name): "topic '\(name)'"
@@ -78,10 +80,11 @@ package enum ConfigResource: Hashable, Sendable {
         }
     }
 
-    /// The broker that must handle the request: for its own configuration that broker, else any.
+    /// Broker-specific resources must be requested from that broker; any broker can serve the rest.
     var destination: Destination {
         switch self {
-        case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
+        case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id),
+            .connections(let id),
             .events(let id), .rejections(let id), .ports(let id), .balance(let id):
             .node(id)
         case .topic, .group, .broker, .subscription, .amqp, .bucket: .any
@@ -92,16 +95,16 @@ package enum ConfigResource: Hashable, Sendable {
 /// An entry of a configuration.
 package struct ConfigEntry: Hashable, Sendable {
     package var name: String
-    /// Nil for passwords and for keys without a value.
+    /// Nil for passwords and unset settings.
     package var value: String?
     package var isReadOnly: Bool
     package var isSensitive: Bool
     /// The source in the protocol, which `sourceName` explains; -1 if unknown.
     package var source: Int8
-    /// The values that the key has in each source, also those that another one hides.
-    package var layers: [Int8: String] = [:]
+    /// The setting's value in each config source, including overridden values.
+    package var valuesBySource: [Int8: String] = [:]
 
-    /// The source as a word.
+    /// The display name of `source`.
     package var sourceName: String {
         switch source {
         case 1: "topic"
@@ -118,10 +121,10 @@ package struct ConfigEntry: Hashable, Sendable {
 }
 
 extension [ConfigEntry] {
-    /// The value of a key; nil if it has none.
+    /// The value of a setting, or nil if it is unset.
     package subscript(key: String) -> String? { first { $0.name == key }?.value }
 
-    /// The values by their keys. Keys without a value are left out.
+    /// The values by setting name. Unset settings are omitted.
     package var values: [String: String] {
         Dictionary(compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
     }
@@ -140,7 +143,7 @@ package struct ConfigChange: Hashable, Sendable {
     package var operation: Operation
     package var value: String?
 
-    package init(_ name: String, _ operation: Operation, _ value: String?) {
+    package init(_ name: String, operation: Operation, value: String?) {
         self.name = name
         self.operation = operation
         self.value = value
@@ -148,32 +151,37 @@ package struct ConfigChange: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Splits the owners of configurations into parts that one request may name.
-    package static func parts<Owner>(of owners: [Owner]) -> [[Owner]] {
-        stride(from: 0, to: owners.count, by: 500).map { Array(owners[$0...].prefix(500)) }
+    /// Splits resources into chunks small enough for one request.
+    package static func chunks<Owner>(of resources: [Owner]) -> [[Owner]] {
+        stride(from: 0, to: resources.count, by: 500).map { Array(resources[$0...].prefix(500)) }
     }
 
-    /// Returns the entry `key` of several topics or groups by their names. Those without a value are left out.
-    package func configs(_ owners: [ConfigResource], key: String, completion: @escaping ResultHandler<[String: String]>) {
-        configs(owners, keys: [key]) { result in
+    /// Returns one setting of several topics or groups, keyed by resource name. Resources without a value are omitted.
+    package func configs(
+        _ resources: [ConfigResource], key: String, completion: @escaping ResultHandler<[String: String]>
+    ) {
+        configs(resources, keys: [key]) { result in
             completion(result.map { found in found.compactMapValues { $0.first?.value } })
         }
     }
 
-    /// Returns the entries `keys` of several topics or groups by their names; all entries without `keys`. All owners must be of one broker.
+    /// Returns the settings `keys` (all if nil) of several topics or groups, keyed by resource name. All resources must
+    /// have the same destination broker.
     package func configs(
-        _ owners: [ConfigResource], keys: [String]?, completion: @escaping ResultHandler<[String: [ConfigEntry]]>
+        _ resources: [ConfigResource], keys: [String]?, completion: @escaping ResultHandler<[String: [ConfigEntry]]>
     ) {
-        guard !owners.isEmpty else { return completion(.success([:])) }
-        let request = DescribeConfigsRequest(owners.map { ($0.type, $0.name) }, keys: keys)
-        send(request, to: owners[0].destination, retrying: \.results.first?.errorCode, completion: completion) { response in
+        guard !resources.isEmpty else { return completion(.success([:])) }
+        let request = DescribeConfigsRequest(resources.map { ($0.type, $0.name) }, keys: keys)
+        send(request, to: resources[0].destination, retrying: \.results.first?.errorCode, completion: completion) {
+            response in
             Dictionary(response.results.map { ($0.resourceName, Self.entries($0)) }) { first, _ in first }
         }
     }
 
     /// Returns the entries of a resource, sorted by name.
     package func describeConfigs(_ resource: ConfigResource, completion: @escaping ResultHandler<[ConfigEntry]>) {
-        guard DescribeConfigsRequest.martletTypes.contains(resource.type), case .node(let node) = resource.destination else {
+        guard DescribeConfigsRequest.martletTypes.contains(resource.type), case .node(let node) = resource.destination
+        else {
             return requestConfigs(resource, completion: completion)
         }
         runsKafka(node) { result in
@@ -191,9 +199,10 @@ extension Admin {
         let code = { (response: DescribeConfigsResponse) in
             Self.retriable(response.results.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
         }
-        send(request, to: resource.destination, retrying: code, completion: completion) { response throws(ClientError) in
+        send(request, to: resource.destination, retrying: code, completion: completion) {
+            response throws(ClientError) in
             guard let item = response.results.first else { return [] }
-            try item.errorCode.check(resource.title, item.errorMessage)
+            try item.errorCode.check(resource.title, message: item.errorMessage)
             return Self.entries(item)
         }
     }
@@ -203,14 +212,17 @@ extension Admin {
             var entry = ConfigEntry(
                 name: config.name, value: config.value, isReadOnly: config.readOnly, isSensitive: config.isSensitive,
                 source: config.configSource)
-            for layer in config.synonyms where layer.name == config.name { entry.layers[layer.source] = layer.value }
+            for layer in config.synonyms where layer.name == config.name {
+                entry.valuesBySource[layer.source] = layer.value
+            }
             return entry
         }.sorted { $0.name < $1.name }
     }
 
-    /// Changes entries of a resource. The request goes to the broker that owns the resource, unless `destination` names another.
+    /// Changes entries of a resource. The request goes to the broker that owns the resource, unless `destination` names
+    /// another.
     package func alterConfigs(
-        _ resource: ConfigResource, _ changes: [ConfigChange], validateOnly: Bool = false,
+        _ resource: ConfigResource, changes: [ConfigChange], validateOnly: Bool = false,
         by destination: Destination? = nil,
         completion: @escaping ResultHandler<Void>
     ) {
@@ -236,17 +248,21 @@ extension Admin {
         send(request, to: destination ?? resource.destination, retrying: code, completion: completion) {
             response throws(ClientError) in
             let item = response.responses.first
-            try (item?.errorCode ?? .unknownServerError).check(resource.title, item?.errorMessage)
+            try (item?.errorCode ?? .unknownServerError).check(resource.title, message: item?.errorMessage)
         }
     }
 }
 
 extension DescribeConfigsRequest {
-    /// Asks for `keys` of each resource; for all entries without them.
+    /// Requests the settings `keys` of each resource, or all settings if `keys` is nil.
     package init(_ resources: [(type: Int8, name: String)], keys: [String]? = nil) {
         self.init()
         self.resources = resources.map { type, name in
-            DescribeConfigsResource { ($0.resourceType, $0.resourceName, $0.configurationKeys) = (type, name, keys) }
+            DescribeConfigsResource {
+                $0.resourceType = type
+                $0.resourceName = name
+                $0.configurationKeys = keys
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-// The committed offsets of groups: fetching, committing and deleting them, by a member or by an operator.
+// Fetches, commits and deletes a group's committed offsets, on behalf of a member or an operator.
 
 package import Basics
 import Environment
@@ -19,7 +19,7 @@ package struct OffsetToCommit: Hashable, Sendable {
     package var offset: Offset
     package var metadata: String
 
-    package init(_ partition: TopicPartition, _ offset: Offset, metadata: String = "") {
+    package init(_ partition: TopicPartition, offset: Offset, metadata: String = "") {
         self.partition = partition
         self.offset = offset
         self.metadata = metadata
@@ -41,16 +41,17 @@ extension Admin {
     private typealias FetchGroup = OffsetFetchRequest.OffsetFetchRequestGroup
     private typealias FetchTopics = OffsetFetchRequest.OffsetFetchRequestTopics
 
-    /// Returns the committed offsets of `partitions`, or of all partitions if it is nil. Partitions without a committed offset
-    /// are left out. If the coordinator does not know a topic yet, the request is repeated: the result "no committed offset"
-    /// would reset the reader. `member` is a member with the protocol `consumer`; the coordinator checks its epoch.
+    /// Returns the committed offsets of `partitions`, or of all partitions if it is nil. Partitions without a committed
+    /// offset are omitted. Retries if the coordinator does not know a topic yet, because reporting "no committed
+    /// offset" would make the consumer reset its position. Pass `member` with the `consumer` group protocol, so that
+    /// the coordinator checks its epoch.
     package func fetchOffsets(
         _ coordinator: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
         member: MemberIdentity? = nil,
         completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let topics = partitions.map { byTopic($0) }
-        withIds(of: topics?.map(\.topic) ?? []) {
+        withTopicIds(of: topics?.map(\.topic) ?? []) {
             let request = OffsetFetchRequest {
                 $0.groupId = coordinator.key
                 $0.topics = topics?.map { topic in
@@ -79,21 +80,25 @@ extension Admin {
                 switch result {
                 case .failure(let error): completion(.failure(error))
                 case .success(let response):
-                    resolveNames(response) { handleOffsets(response, coordinator, partitions, requireStable, member, completion) }
+                    resolveNames(response) {
+                        handleOffsets(
+                            response, coordinator: coordinator, partitions: partitions, requireStable: requireStable,
+                            member: member, completion: completion)
+                    }
                 }
             }
         }
     }
 
-    /// Calls `body` when the client has asked for the ids of `topics`, which newer versions of the requests contain.
-    private func withIds(of topics: [String], _ body: @escaping () -> Void) {
+    /// Calls `body` after looking up the IDs of `topics`, which newer request versions require.
+    private func withTopicIds(of topics: [String], body: @escaping () -> Void) {
         let unknown = topics.filter { client.metadata[$0]?.id ?? .zero == .zero }
         guard !unknown.isEmpty else { return body() }
         client.refreshMetadata(topics: unknown, deadline: deadline) { _ in body() }
     }
 
     /// Requests the names of topics for which the response contains only the ids.
-    private func resolveNames(_ response: OffsetFetchResponse, _ done: @escaping () -> Void) {
+    private func resolveNames(_ response: OffsetFetchResponse, done: @escaping () -> Void) {
         let topics = response.groups.flatMap(\.topics)
         guard topics.contains(where: { $0.name.isEmpty && client.metadata[$0.topicId] == nil }) else { return done() }
         client.refreshMetadata(topics: nil, deadline: deadline) { _ in done() }
@@ -104,36 +109,46 @@ extension Admin {
     }
 
     private func handleOffsets(
-        _ response: OffsetFetchResponse, _ coordinator: CoordinatorClient, _ partitions: [TopicPartition]?, _ requireStable: Bool,
-        _ member: MemberIdentity?,
-        _ completion: @escaping ResultHandler<[CommittedOffset]>
+        _ response: OffsetFetchResponse, coordinator: CoordinatorClient, partitions: [TopicPartition]?,
+        requireStable: Bool,
+        member: MemberIdentity?,
+        completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let code = Self.code(response)
-        guard !code.isError else { return completion(.failure(.refused(code, "group '\(coordinator.key)'", nil))) }
+        guard !code.isError else {
+            return completion(.failure(.refused(code, subject: "group '\(coordinator.key)'", message: nil)))
+        }
         let rows = rows(response)
         let missing: Set<ErrorCode> = [.unknownTopicOrPartition, .unknownTopicId]
         let isMissing = partitions != nil && rows.contains { missing.contains($0.code) }
         // The offsets of an open transaction may still change (KIP-447).
         if isMissing || rows.contains(where: { $0.code == .unstableOffsetCommit }) {
-            let again = {
+            let retry = {
                 fetchOffsets(
                     coordinator, partitions: partitions, requireStable: requireStable, member: member,
                     completion: completion)
             }
             _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) {
-                guard isMissing else { return again() }
-                client.refreshMetadata(topics: byTopic(partitions ?? []).map(\.topic), deadline: deadline) { _ in again() }
+                guard isMissing else { return retry() }
+                client.refreshMetadata(topics: byTopic(partitions ?? []).map(\.topic), deadline: deadline) { _ in
+                    retry()
+                }
             }
             return
         }
         if let refused = rows.first(where: { $0.code.isError && !missing.contains($0.code) }) {
-            return completion(.failure(.refused(refused.code, "group '\(coordinator.key)', \(refused.found.partition)", nil)))
+            return completion(
+                .failure(
+                    .refused(
+                        refused.code, subject: "group '\(coordinator.key)', \(refused.found.partition)", message: nil)))
         }
         completion(
             .success(
                 // A deleted topic has no name.
-                rows.filter { !$0.code.isError && $0.found.offset >= .zero && !$0.found.partition.topic.isEmpty }.map(\.found)
-                    .sorted { $0.partition < $1.partition }))
+                rows.filter { !$0.code.isError && $0.found.offset >= .zero && !$0.found.partition.topic.isEmpty }.map(
+                    \.found
+                )
+                .sorted { $0.partition < $1.partition }))
     }
 
     private func rows(_ response: OffsetFetchResponse) -> [(found: CommittedOffset, code: ErrorCode)] {
@@ -143,7 +158,8 @@ extension Admin {
                 return topic.partitions.map { partition in
                     let found = CommittedOffset(
                         partition: TopicPartition(name, partition.partitionIndex),
-                        offset: Offset(partition.committedOffset), leaderEpoch: LeaderEpoch(partition.committedLeaderEpoch),
+                        offset: Offset(partition.committedOffset),
+                        leaderEpoch: LeaderEpoch(partition.committedLeaderEpoch),
                         metadata: partition.metadata ?? "")
                     return (found, partition.errorCode)
                 }
@@ -161,17 +177,18 @@ extension Admin {
         return grouped + plain
     }
 
-    // MARK: Storing
+    // MARK: Committing and deleting
 
-    /// Commits offsets for `member`. Without a member, the group must be empty. `isDue` is checked before each attempt.
+    /// Commits offsets for `member`. Without a member, the group must be empty. `shouldSend` is checked before each
+    /// attempt.
     package func commitOffsets(
-        _ coordinator: CoordinatorClient, _ offsets: [OffsetToCommit], member: MemberIdentity? = nil,
-        while isDue: @escaping () -> Bool = { true },
+        _ coordinator: CoordinatorClient, offsets: [OffsetToCommit], member: MemberIdentity? = nil,
+        while shouldSend: @escaping () -> Bool = { true },
         completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let byPartition = Dictionary(offsets.map { ($0.partition, $0) }) { _, last in last }
         let topics = byTopic(Array(byPartition.keys))
-        withIds(of: topics.map(\.topic)) {
+        withTopicIds(of: topics.map(\.topic)) {
             let request = OffsetCommitRequest {
                 $0.groupId = coordinator.key
                 $0.memberId = member?.memberId ?? ""
@@ -181,7 +198,8 @@ extension Admin {
                     OffsetCommitRequest.OffsetCommitRequestTopic {
                         $0.name = topic.topic
                         $0.topicId = client.metadata[topic.topic]?.id ?? .zero
-                        $0.partitions = topic.numbers.compactMap { byPartition[TopicPartition(topic.topic, $0)] }.map { offset in
+                        $0.partitions = topic.numbers.compactMap { byPartition[TopicPartition(topic.topic, $0)] }.map {
+                            offset in
                             OffsetCommitRequest.OffsetCommitRequestPartition {
                                 $0.partitionIndex = offset.partition.partition
                                 $0.committedOffset = offset.offset.rawValue
@@ -191,8 +209,8 @@ extension Admin {
                     }
                 }
             }
-            coordinator.send(request, while: isDue, deadline: deadline, code: { Self.code($0) }) { result in
-                completion(result.map { Self.outcomes($0, client) })
+            coordinator.send(request, while: shouldSend, deadline: deadline, code: { Self.code($0) }) { result in
+                completion(result.map { Self.outcomes($0, client: client) })
             }
         }
     }
@@ -202,7 +220,7 @@ extension Admin {
         response.topics.first?.partitions.first?.errorCode ?? .none
     }
 
-    private static func outcomes(_ response: OffsetCommitResponse, _ client: ClusterClient) -> [OffsetOutcome] {
+    private static func outcomes(_ response: OffsetCommitResponse, client: ClusterClient) -> [OffsetOutcome] {
         response.topics.flatMap { topic in
             let name = topic.name.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.name
             return topic.partitions.map {
@@ -213,7 +231,8 @@ extension Admin {
 
     /// Deletes the committed offsets of partitions that no member reads (KIP-496).
     package func deleteOffsets(
-        _ coordinator: CoordinatorClient, _ partitions: [TopicPartition], completion: @escaping ResultHandler<[OffsetOutcome]>
+        _ coordinator: CoordinatorClient, partitions: [TopicPartition],
+        completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = OffsetDeleteRequest {
             $0.groupId = coordinator.key
@@ -229,7 +248,9 @@ extension Admin {
         send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
             try response.errorCode.check("group '\(coordinator.key)'")
             return response.topics.flatMap { topic in
-                topic.partitions.map { OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode) }
+                topic.partitions.map {
+                    OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode)
+                }
             }
         }
     }

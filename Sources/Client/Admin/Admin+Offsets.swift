@@ -1,4 +1,4 @@
-// Requests to the leaders of partitions: finding offsets and deleting records.
+// Admin requests to partition leaders: ListOffsets and DeleteRecords.
 
 package import Basics
 import Environment
@@ -35,33 +35,35 @@ package struct FoundOffset: Hashable, Sendable {
     package var timestamp: Timestamp
     package var error: ClientError?
 
-    /// An offset in a response, which does not name the spec.
-    fileprivate init(_ partition: TopicPartition, _ offset: Offset, _ timestamp: Timestamp = .none, code: ErrorCode) {
+    /// Creates a result from a response. Responses do not echo the spec, so the caller sets it afterward.
+    fileprivate init(_ partition: TopicPartition, offset: Offset, timestamp: Timestamp = .none, code: ErrorCode) {
         self.partition = partition
         spec = .start
         self.offset = offset
         self.timestamp = timestamp
-        error = Admin.error(code, "\(partition)", nil)
+        error = Admin.error(code, subject: "\(partition)", message: nil)
     }
 }
 
 extension Admin {
-    /// Finds the offsets for `specs` and returns them in the same order. `waitsForUnknown` means that the partitions exist, so
-    /// that a broker that does not know one yet is asked again.
+    /// Looks up the offsets for `specs` and returns them in the same order. Set `retriesUnknown` if the partitions are
+    /// known to exist, to retry when a broker has not learned of one yet.
     package func listOffsets(
-        _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, waitsForUnknown: Bool = false,
+        _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, retriesUnknown: Bool = false,
         completion: @escaping ResultHandler<[FoundOffset]>
     ) {
-        let job = OffsetsJob(self, specs, readsCommitted, waitsForUnknown, completion)
+        let job = OffsetLookupJob(
+            self, specs: specs, readsCommitted: readsCommitted, retriesUnknown: retriesUnknown, completion: completion)
         client.loop.runNext { job.start() }
     }
 
-    /// Deletes the records before an offset of each partition; -1 deletes up to the high watermark. Returns the new log start
-    /// offsets. The request is repeated if the leader has changed.
-    package func deleteRecords(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>) {
+    /// Deletes the records before an offset of each partition; -1 deletes up to the high watermark. Returns the new log
+    /// start offsets. The request is repeated if the leader has changed.
+    package func deleteRecords(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>)
+    {
         deleteRecordsOnce(before) { result in
             guard case .success(let found) = result else { return completion(result) }
-            let moved = Set(found.filter { Self.hasOtherLeader($0.error) }.map(\.partition))
+            let moved = Set(found.filter { Self.isLeaderChange($0.error) }.map(\.partition))
             let loop = client.loop
             guard !moved.isEmpty, loop.now + .milliseconds(200) < deadline else { return completion(result) }
             _ = loop.schedule(at: loop.now + .milliseconds(100)) {
@@ -72,13 +74,15 @@ extension Admin {
         }
     }
 
-    private static func hasOtherLeader(_ error: ClientError?) -> Bool {
+    private static func isLeaderChange(_ error: ClientError?) -> Bool {
         guard case .refused(let code, _)? = error else { return false }
         return code == .notLeaderOrFollower || code == .leaderNotAvailable
     }
 
-    private func deleteRecordsOnce(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>) {
-        byLeader(before, completion: completion) { node, items, done in
+    private func deleteRecordsOnce(
+        _ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>
+    ) {
+        sendToLeaders(before, completion: completion) { node, items, done in
             let request = DeleteRecordsRequest {
                 $0.timeoutMs = remainingMilliseconds
                 $0.topics = byTopic(items).map { topic in
@@ -101,14 +105,14 @@ extension Admin {
         response.topics.flatMap { topic in
             topic.partitions.map { partition in
                 FoundOffset(
-                    TopicPartition(topic.name, partition.partitionIndex), Offset(partition.lowWatermark),
+                    TopicPartition(topic.name, partition.partitionIndex), offset: Offset(partition.lowWatermark),
                     code: partition.errorCode)
             }
         }
     }
 
     /// Sends the items to the leaders of their partitions and collects the responses.
-    func byLeader<Item>(
+    func sendToLeaders<Item>(
         _ items: [(TopicPartition, Item)],
         completion: @escaping ResultHandler<[FoundOffset]>,
         send: @escaping (NodeId, [(TopicPartition, Item)], @escaping ResultHandler<[FoundOffset]>) -> Void
@@ -122,8 +126,9 @@ extension Admin {
                     let code: ErrorCode =
                         topicError.isError
                         ? topicError
-                        : metadata[partition.topic]?[partition.partition] == nil ? .unknownTopicOrPartition : .leaderNotAvailable
-                    found.append(FoundOffset(partition, .none, code: code))
+                        : metadata[partition.topic]?[partition.partition] == nil
+                            ? .unknownTopicOrPartition : .leaderNotAvailable
+                    found.append(FoundOffset(partition, offset: .none, code: code))
                     continue
                 }
                 if let index = groups.firstIndex(where: { $0.node == node }) {
@@ -132,7 +137,7 @@ extension Admin {
                     groups.append((node, [(partition, item)]))
                 }
             }
-            // A failure does not wait for leaders that may be silent.
+            // Report a failure immediately instead of waiting for other leaders, which may be unresponsive.
             var waiting = Optional(completion)
             let join: ResultHandler<[FoundOffset]> = { result in waiting.take()?(result.map { found + $0 }) }
             gatherAll(groups, completion: join) { group, done in
@@ -140,7 +145,7 @@ extension Admin {
                     switch result {
                     case .success: done(result)
                     case .failure(.refused(.notLeaderOrFollower, _)):
-                        done(.success(group.items.map { FoundOffset($0.0, .none, code: .notLeaderOrFollower) }))
+                        done(.success(group.items.map { FoundOffset($0.0, offset: .none, code: .notLeaderOrFollower) }))
                     case .failure: join(result)
                     }
                 }
@@ -149,56 +154,57 @@ extension Admin {
     }
 }
 
-/// Finds offsets until each has a final result. A request may contain a partition only once, so several specs of one partition
-/// need several requests.
-private final class OffsetsJob {
-    /// A spec with its place in `specs`.
-    private typealias Question = (index: Int, spec: OffsetSpec)
+/// Finds offsets until each has a final result. A request may contain a partition only once, so several specs of one
+/// partition need several requests.
+private final class OffsetLookupJob {
+    /// A spec with its index in `specs`.
+    private typealias IndexedOffsetSpec = (index: Int, spec: OffsetSpec)
 
     private let admin: Admin
     private let specs: [(TopicPartition, OffsetSpec)]
     private let readsCommitted: Bool
-    private let waitsForUnknown: Bool
+    private let retriesUnknown: Bool
     private let completion: ResultHandler<[FoundOffset]>
     private var found: [Int: FoundOffset] = [:]
 
     init(
-        _ admin: Admin, _ specs: [(TopicPartition, OffsetSpec)], _ readsCommitted: Bool, _ waitsForUnknown: Bool,
-        _ completion: @escaping ResultHandler<[FoundOffset]>
+        _ admin: Admin, specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, retriesUnknown: Bool,
+        completion: @escaping ResultHandler<[FoundOffset]>
     ) {
         self.admin = admin
         self.specs = specs
         self.readsCommitted = readsCommitted
-        self.waitsForUnknown = waitsForUnknown
+        self.retriesUnknown = retriesUnknown
         self.completion = completion
     }
 
     func start() {
         var seen: Set<TopicPartition> = []
-        var round: [(TopicPartition, Question)] = []
-        for (index, (partition, spec)) in specs.enumerated() where found[index] == nil && seen.insert(partition).inserted {
+        var round: [(TopicPartition, IndexedOffsetSpec)] = []
+        for (index, (partition, spec)) in specs.enumerated()
+        where found[index] == nil && seen.insert(partition).inserted {
             round.append((partition, (index, spec)))
         }
         guard !round.isEmpty else {
             return completion(.success(specs.indices.compactMap { found[$0] }))
         }
         let byPartition = Dictionary(round) { first, _ in first }
-        admin.byLeader(round) { [self] result in
+        admin.sendToLeaders(round) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
-            case .success(let parts): handleResults(parts, byPartition)
+            case .success(let parts): handleResults(parts, queries: byPartition)
             }
         } send: { [self] node, items, done in
             admin.send(request(items), to: .leader(node, of: items.map(\.0)), completion: done, read: Self.found)
         }
     }
 
-    private func handleResults(_ parts: [FoundOffset], _ asked: [TopicPartition: Question]) {
+    private func handleResults(_ parts: [FoundOffset], queries: [TopicPartition: IndexedOffsetSpec]) {
         var mustWait = false
         for part in parts {
-            guard let (index, spec) = asked[part.partition] else { continue }
+            guard let (index, spec) = queries[part.partition] else { continue }
             if case .refused(let code, _) = part.error, code.isRetriable,
-                waitsForUnknown || code != .unknownTopicOrPartition,
+                retriesUnknown || code != .unknownTopicOrPartition,
                 admin.client.loop.now + .milliseconds(200) < admin.deadline
             {
                 mustWait = true
@@ -212,7 +218,7 @@ private final class OffsetsJob {
         _ = admin.client.loop.schedule(at: admin.client.loop.now + .milliseconds(100)) { self.start() }
     }
 
-    private func request(_ items: [(TopicPartition, Question)]) -> ListOffsetsRequest {
+    private func request(_ items: [(TopicPartition, IndexedOffsetSpec)]) -> ListOffsetsRequest {
         ListOffsetsRequest {
             $0.replicaId = -1
             $0.isolationLevel = readsCommitted ? 1 : 0
@@ -235,8 +241,8 @@ private final class OffsetsJob {
         response.topics.flatMap { topic in
             topic.partitions.map { partition in
                 FoundOffset(
-                    TopicPartition(topic.name, partition.partitionIndex), Offset(partition.offset),
-                    Timestamp(milliseconds: partition.timestamp), code: partition.errorCode)
+                    TopicPartition(topic.name, partition.partitionIndex), offset: Offset(partition.offset),
+                    timestamp: Timestamp(milliseconds: partition.timestamp), code: partition.errorCode)
             }
         }
     }

@@ -20,7 +20,9 @@ package struct NewTopic: Sendable {
 
 extension Admin {
     /// Creates topics. The outcomes contain the error of each topic that was not created.
-    package func createTopics(_ topics: [NewTopic], validateOnly: Bool = false, completion: @escaping ResultHandler<[Outcome]>) {
+    package func createTopics(
+        _ topics: [NewTopic], validateOnly: Bool = false, completion: @escaping ResultHandler<[Outcome]>
+    ) {
         let request = CreateTopicsRequest {
             $0.timeoutMs = remainingMilliseconds
             $0.validateOnly = validateOnly
@@ -28,7 +30,7 @@ extension Admin {
         }
         let code = { (response: CreateTopicsResponse) in Self.retriable(response.topics.map(\.errorCode)) }
         send(request, to: .controller, retrying: code, completion: completion) { response in
-            response.topics.map { Outcome(topic: $0.name, $0.errorCode, $0.errorMessage) }
+            response.topics.map { Outcome(topic: $0.name, code: $0.errorCode, message: $0.errorMessage) }
         }
     }
 
@@ -63,7 +65,9 @@ extension Admin {
             Self.retriable(response.responses.map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: .controller, retrying: code, completion: completion) { response in
-            response.responses.map { Outcome(topic: $0.name ?? $0.topicId.description, $0.errorCode, $0.errorMessage) }
+            response.responses.map {
+                Outcome(topic: $0.name ?? $0.topicId.description, code: $0.errorCode, message: $0.errorMessage)
+            }
         }
     }
 
@@ -86,7 +90,9 @@ extension Admin {
             Self.retriable(response.results.map(\.errorCode), but: .unknownTopicOrPartition)
         }
         send(request, to: .controller, retrying: code, completion: completion) { response in
-            Outcome(topic: topic, response.results.first?.errorCode ?? .unknownServerError, response.results.first?.errorMessage)
+            Outcome(
+                topic: topic, code: response.results.first?.errorCode ?? .unknownServerError,
+                message: response.results.first?.errorMessage)
         }
     }
 

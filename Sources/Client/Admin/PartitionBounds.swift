@@ -1,4 +1,4 @@
-// The first offsets and the ends of partitions.
+// Looks up the start and end offsets of partitions.
 
 package import Basics
 
@@ -7,7 +7,10 @@ package struct PartitionBounds: Hashable, Sendable {
     /// The end of the records that consumers can read.
     package var end: Offset
 
-    package init(start: Offset, end: Offset) { (self.start, self.end) = (start, end) }
+    package init(start: Offset, end: Offset) {
+        self.start = start
+        self.end = end
+    }
 }
 
 extension [TopicPartition] {
@@ -17,8 +20,8 @@ extension [TopicPartition] {
     }
 }
 
-extension WaitingClient {
-    /// Partitions that do not exist, or that must not be seen, are left out.
+extension BlockingClient {
+    /// Omits partitions that do not exist or that the client is not authorized to describe.
     package func bounds(of partitions: [TopicPartition]) throws(ClientError) -> [TopicPartition: PartitionBounds] {
         guard !partitions.isEmpty else { return [:] }
         let found = try offsets(partitions.with([.start, .end]))
@@ -30,9 +33,10 @@ extension WaitingClient {
         return bounds
     }
 
-    package func offsets(_ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false) throws(ClientError) -> [FoundOffset]
+    package func offsets(_ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false) throws(ClientError)
+        -> [FoundOffset]
     {
-        try ask { $0.listOffsets(specs, readsCommitted: readsCommitted, completion: $1) }
+        try perform { $0.listOffsets(specs, readsCommitted: readsCommitted, completion: $1) }
     }
 
     /// Returns the offset for each of `specs`. Throws the first error of a partition.

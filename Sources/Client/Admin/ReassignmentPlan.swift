@@ -1,13 +1,13 @@
 // Plans reassignments that empty or fill brokers. It changes nothing itself.
 //
-// Rules: A replica stays if its broker is allowed. A new replica goes to the allowed broker with the fewest replicas, if possible
-// in a rack without a replica of the partition. A new preferred leader is in sync if possible, and on the broker with the fewest
-// leaders. Between equal brokers the lower id wins, so that the same cluster always gives the same plan. An ongoing reassignment
-// counts as completed, so that a repeated command changes nothing.
+// Rules: A replica stays if its broker is allowed. A new replica goes to the allowed broker with the fewest replicas,
+// if possible in a rack without a replica of the partition. A new preferred leader is in sync if possible, and on the
+// broker with the fewest leaders. Between equal brokers the lower id wins, so that the same cluster always gives the
+// same plan. An ongoing reassignment counts as completed, so that a repeated command changes nothing.
 
 package import Basics
 
-/// A reassignment of the plan: other replicas, or the same replicas in another order.
+/// A planned change to a partition's replica set or replica order.
 package struct PlannedReassignment: Hashable, Sendable {
     package var partition: TopicPartition
     package var from: [NodeId]
@@ -15,10 +15,10 @@ package struct PlannedReassignment: Hashable, Sendable {
     package var to: [NodeId]
 
     /// Whether the reassignment copies records.
-    package var copies: Bool { !Set(to).isSubset(of: from) }
+    package var copiesData: Bool { !Set(to).isSubset(of: from) }
 }
 
-/// The planned reassignments, and the partitions without a possible one.
+/// The planned reassignments, and the partitions that cannot be reassigned.
 package struct ReassignmentPlan: Sendable {
     /// Sorted by partition.
     package private(set) var moves: [PlannedReassignment] = []
@@ -34,11 +34,11 @@ package struct ReassignmentPlan: Sendable {
     private var replicaCounts: [NodeId: Int] = [:]
     private var leaderCounts: [NodeId: Int] = [:]
 
-    /// Makes an empty plan. `topics` must be all topics of the cluster, since the plan balances the brokers. `ongoing` are the
-    /// reassignments in progress, requested before `topics`. Brokers in `cordoned` get new replicas only if the caller names
-    /// them.
+    /// Makes an empty plan. `topics` must be all topics of the cluster, since the plan balances the brokers. `ongoing`
+    /// are the reassignments in progress, requested before `topics`. Brokers in `cordoned` get new replicas only if the
+    /// caller names them.
     package init(
-        _ topics: [TopicInfo], _ nodes: [NodeInfo], ongoing: [OngoingReassignment] = [], cordoned: Set<NodeId> = []
+        _ topics: [TopicInfo], nodes: [NodeInfo], ongoing: [OngoingReassignment] = [], cordoned: Set<NodeId> = []
     ) {
         let ongoing = Dictionary(ongoing.map { ($0.partition, $0) }) { _, last in last }
         self.topics = topics.sorted { $0.name < $1.name }.map { topic in
@@ -62,18 +62,19 @@ package struct ReassignmentPlan: Sendable {
     /// Makes other replicas the preferred leaders of the partitions that `broker` leads or would lead.
     package mutating func moveLeaders(from broker: NodeId) {
         for (key, partition) in partitions where partition.replicas.first == broker || partition.leader == broker {
-            if isLeaving(key, broker) {
-                add(key, partition, partition.replicas)
+            if isLeaving(key, broker: broker) {
+                add(key, partition: partition, target: partition.replicas)
                 continue
             }
             let others = partition.replicas.filter { $0 != broker }
-            let able = others.filter { isAlive($0) && partition.inSync.contains($0) }
-            guard let leader = fewest(able, leaderCounts) else {
-                stuck.append((key, others.isEmpty ? "the partition has no other replica" : "no other replica is in sync"))
+            let eligible = others.filter { isAlive($0) && partition.inSync.contains($0) }
+            guard let leader = leastLoaded(eligible, counts: leaderCounts) else {
+                stuck.append(
+                    (key, others.isEmpty ? "the partition has no other replica" : "no other replica is in sync"))
                 continue
             }
             let target = [leader] + others.filter { $0 != leader } + partition.replicas.filter { $0 == broker }
-            add(key, partition, target)
+            add(key, partition: partition, target: target)
             // The first replica becomes the leader by an election, without a reassignment.
             if target == partition.replicas, ongoing[key] == nil {
                 pending.append(PlannedReassignment(partition: key, from: target, to: target))
@@ -86,19 +87,23 @@ package struct ReassignmentPlan: Sendable {
         let allowed = nodes.map(\.broker.id).filter { $0 != broker && !cordoned.contains($0) }
         for (key, partition) in partitions {
             if partition.replicas.contains(broker) {
-                place(key, partition, on: allowed, keeping: partition.replicas.filter { $0 != broker }, partition.replicas.count)
-            } else if isLeaving(key, broker) {
-                add(key, partition, partition.replicas)
+                place(
+                    key, partition: partition, on: allowed, keeping: partition.replicas.filter { $0 != broker },
+                    count: partition.replicas.count)
+            } else if isLeaving(key, broker: broker) {
+                add(key, partition: partition, target: partition.replicas)
             }
         }
     }
 
-    /// Moves the partitions of the topics in `wanted`, or of all topics if it is empty, to `allowed`. The number of replicas
-    /// stays, or becomes `factor`.
+    /// Moves the partitions of the topics in `wanted`, or of all topics if it is empty, to `allowed`. The number of
+    /// replicas stays, or becomes `factor`.
     package mutating func spread(_ wanted: [String], on allowed: [NodeId], factor: Int?) {
         for (key, partition) in partitions where wanted.isEmpty || wanted.contains(key.topic) {
             let count = factor ?? partition.replicas.count
-            place(key, partition, on: allowed, keeping: partition.replicas.filter { allowed.contains($0) }, count)
+            place(
+                key, partition: partition, on: allowed, keeping: partition.replicas.filter { allowed.contains($0) },
+                count: count)
         }
     }
 
@@ -110,54 +115,58 @@ package struct ReassignmentPlan: Sendable {
         if let unknown = replicas.first(where: { id in !nodes.contains { $0.broker.id == id } }) {
             return stuck.append((key, "broker \(unknown) does not exist"))
         }
-        guard Set(replicas).count == replicas.count else { return stuck.append((key, "its replicas contain a broker twice")) }
+        guard Set(replicas).count == replicas.count else {
+            return stuck.append((key, "its replicas contain a broker twice"))
+        }
         guard !(moves + pending).contains(where: { $0.partition == key }) else {
             return stuck.append((key, "the plan contains the partition twice"))
         }
-        add(key, partition, replicas)
+        add(key, partition: partition, target: replicas)
     }
 
-    // MARK: Choice of brokers
+    // MARK: Broker selection
 
     private var partitions: [(key: TopicPartition, info: PartitionInfo)] {
         topics.flatMap { topic in topic.partitions.map { (TopicPartition(topic.name, $0.partition), $0) } }
     }
 
-    private func isLeaving(_ key: TopicPartition, _ broker: NodeId) -> Bool {
+    private func isLeaving(_ key: TopicPartition, broker: NodeId) -> Bool {
         ongoing[key]?.removing.contains(broker) ?? false
     }
 
     private mutating func place(
-        _ key: TopicPartition, _ partition: PartitionInfo, on allowed: [NodeId], keeping kept: [NodeId], _ count: Int
+        _ key: TopicPartition, partition: PartitionInfo, on allowed: [NodeId], keeping kept: [NodeId], count: Int
     ) {
-        // With fewer replicas than before, those with all records stay.
+        // When the replication factor shrinks, prefer to keep in-sync replicas.
         let rank = { [self] (id: NodeId) in isAlive(id) ? (partition.inSync.contains(id) ? 0 : 1) : 2 }
         let best = (0...2).flatMap { wanted in kept.filter { rank($0) == wanted } }.prefix(count)
         var target = kept.filter(best.contains)
         while target.count < count {
             let free = allowed.filter { isAlive($0) && !target.contains($0) }
             let racks = target.compactMap(rack)
-            let apart = free.filter { id in rack(id).map { !racks.contains($0) } ?? false }
-            guard let next = fewest(apart.isEmpty ? free : apart, replicaCounts) else {
+            let inOtherRacks = free.filter { id in rack(id).map { !racks.contains($0) } ?? false }
+            guard let next = leastLoaded(inOtherRacks.isEmpty ? free : inOtherRacks, counts: replicaCounts) else {
                 return stuck.append((key, "the partition needs \(count) replicas, and fewer allowed brokers are alive"))
             }
             target.append(next)
             replicaCounts[next, default: 0] += 1
         }
-        for gone in partition.replicas where !target.contains(gone) { replicaCounts[gone, default: 1] -= 1 }
-        add(key, partition, leaderFirst(target, partition))
+        for removed in partition.replicas where !target.contains(removed) { replicaCounts[removed, default: 1] -= 1 }
+        add(key, partition: partition, target: leaderFirst(target, partition: partition))
     }
 
-    /// Returns `target` with the preferred leader first. The former one stays if `target` has it. Otherwise it is the broker with
-    /// the fewest leaders, if possible one that has the records already.
-    private func leaderFirst(_ target: [NodeId], _ partition: PartitionInfo) -> [NodeId] {
+    /// Returns `target` with the preferred leader first. The former one stays if `target` has it. Otherwise it is the
+    /// broker with the fewest leaders, if possible one that has the records already.
+    private func leaderFirst(_ target: [NodeId], partition: PartitionInfo) -> [NodeId] {
         guard let former = partition.replicas.first, !target.contains(former) else { return target }
-        let able = target.filter { partition.inSync.contains($0) && isAlive($0) }
-        guard let leader = fewest(able.isEmpty ? target : able, leaderCounts) else { return target }
+        let eligible = target.filter { partition.inSync.contains($0) && isAlive($0) }
+        guard let leader = leastLoaded(eligible.isEmpty ? target : eligible, counts: leaderCounts) else {
+            return target
+        }
         return [leader] + target.filter { $0 != leader }
     }
 
-    private mutating func add(_ key: TopicPartition, _ partition: PartitionInfo, _ target: [NodeId]) {
+    private mutating func add(_ key: TopicPartition, partition: PartitionInfo, target: [NodeId]) {
         guard target != partition.replicas else {
             if let move = ongoing[key] {
                 let former = move.replicas.filter { !move.adding.contains($0) }
@@ -170,7 +179,7 @@ package struct ReassignmentPlan: Sendable {
         moves.append(PlannedReassignment(partition: key, from: partition.replicas, to: target))
     }
 
-    private func fewest(_ ids: [NodeId], _ counts: [NodeId: Int]) -> NodeId? {
+    private func leastLoaded(_ ids: [NodeId], counts: [NodeId: Int]) -> NodeId? {
         ids.min { (counts[$0, default: 0], $0) < (counts[$1, default: 0], $1) }
     }
 

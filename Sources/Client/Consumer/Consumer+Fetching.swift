@@ -1,5 +1,5 @@
-// Fetch requests of a consumer and their responses. The consumer uses no fetch sessions: they save little for a client that reads
-// few partitions (KIP-227).
+// Fetch requests of a consumer and their responses. The consumer uses no fetch sessions: they save little for a client
+// that reads few partitions (KIP-227).
 
 import Basics
 import Bytes
@@ -23,14 +23,14 @@ extension Consumer {
         var wakeAt = Instant.distantFuture
         var missing: Set<String> = []
         var byNode: [(node: NodeId, partitions: [TopicPartition])] = []
-        for partition in order {
+        for partition in fetchOrder {
             guard let state = assigned[partition], !state.isPaused, !state.isInFlight else { continue }
             if let stop = state.stop, state.position >= stop { continue }
             guard state.retryAt <= now else {
                 wakeAt = min(wakeAt, state.retryAt)
                 continue
             }
-            guard let node = state.preferred ?? client.metadata.leader(of: partition) else {
+            guard let node = state.preferredReplica ?? client.metadata.leader(of: partition) else {
                 missing.insert(partition.topic)
                 retryLater(partition)
                 continue
@@ -47,15 +47,15 @@ extension Consumer {
         timer.set(wakeAt)
     }
 
-    /// Requests the leaders of the topics' partitions. They fail if the error of their topic is not retriable.
+    /// Refreshes the leaders of the topics. Fails the partitions of any topic that has a non-retriable error.
     private func refreshLeaders(_ topics: [String]) {
         client.refreshMetadata(topics: topics, deadline: loop.now + .seconds(30)) { [self] result in
             if case .success(let metadata) = result {
-                for partition in order where topics.contains(partition.topic) {
+                for partition in fetchOrder where topics.contains(partition.topic) {
                     guard let topic = metadata[partition.topic], topic.error.isError, !topic.error.isRetriable else {
                         continue
                     }
-                    fail(partition, .refused(topic.error, "topic '\(partition.topic)'", nil))
+                    fail(partition, error: .refused(topic.error, subject: "topic '\(partition.topic)'", message: nil))
                 }
             }
             scheduleFetches()
@@ -66,11 +66,11 @@ extension Consumer {
         guard var state = assigned[partition] else { return }
         state.failures += 1
         state.retryAt = loop.now + .milliseconds(min(1000, 50 << min(state.failures, 5)))
-        state.preferred = nil
+        state.preferredReplica = nil
         assigned[partition] = state
     }
 
-    private func fail(_ partition: TopicPartition, _ error: ClientError) {
+    private func fail(_ partition: TopicPartition, error: ClientError) {
         unassign(partition)
         emit(.failed(partition, error))
     }
@@ -94,11 +94,11 @@ extension Consumer {
             for partition in partitions { assigned[partition]?.isInFlight = false }
             guard !isClosed else { return }
             switch result {
-            case .success(let response): handleResponse(response, requested)
+            case .success(let response): handleResponse(response, requested: requested)
             case .failure(let error) where error.isRetriable:
                 for partition in partitions { retryLater(partition) }
                 refreshLeaders(Array(Set(partitions.map(\.topic))).sorted())
-            case .failure(let error): for partition in partitions { fail(partition, .channel(error)) }
+            case .failure(let error): for partition in partitions { fail(partition, error: .channel(error)) }
             }
             scheduleFetches()
         }
@@ -108,8 +108,8 @@ extension Consumer {
         let states = partitions.compactMap { partition in assigned[partition].map { (partition, $0) } }
         return FetchRequest {
             $0.maxWaitMs = Int32(clamping: settings.fetchWait.wholeMilliseconds)
-            $0.minBytes = Int32(clamping: settings.fetchBytesMin)
-            $0.maxBytes = Int32(clamping: settings.fetchBytesMax)
+            $0.minBytes = Int32(clamping: settings.minFetchBytes)
+            $0.maxBytes = Int32(clamping: settings.maxFetchBytes)
             $0.isolationLevel = settings.readsCommitted ? 1 : 0
             $0.rackId = settings.rack
             $0.topics = byTopic(states).map { topic in
@@ -123,7 +123,7 @@ extension Consumer {
                             // With the epoch, a former or future leader rejects the request (KIP-320).
                             $0.currentLeaderEpoch = known?[number]?.leaderEpoch.rawValue ?? -1
                             $0.fetchOffset = state.position.rawValue
-                            $0.partitionMaxBytes = Int32(clamping: settings.partitionBytesMax)
+                            $0.partitionMaxBytes = Int32(clamping: settings.maxPartitionBytes)
                         }
                     }
                 }
@@ -133,9 +133,9 @@ extension Consumer {
 
     // MARK: Responses
 
-    private func handleResponse(_ response: FetchResponse, _ requested: [TopicPartition: Offset]) {
+    private func handleResponse(_ response: FetchResponse, requested: [TopicPartition: Offset]) {
         if response.errorCode.isError {
-            for partition in requested.keys.sorted() { handleError(partition, response.errorCode, nil) }
+            for partition in requested.keys.sorted() { handleError(partition, code: response.errorCode, hint: nil) }
             return
         }
         for topic in response.responses {
@@ -145,27 +145,31 @@ extension Consumer {
                 // A seek may have changed the position since the request.
                 guard let offset = requested[key], let state = assigned[key], state.position == offset else { continue }
                 if partition.errorCode.isError {
-                    handleError(key, partition.errorCode, LeaderHint(partition.currentLeader, response.nodeEndpoints))
+                    handleError(
+                        key, code: partition.errorCode,
+                        hint: LeaderHint(partition.currentLeader, endpoints: response.nodeEndpoints))
                 } else {
-                    accept(partition, key, state)
+                    accept(partition, key: key, before: state)
                 }
             }
         }
-        // The first partition of a request gets a batch of any size; the others share the remaining bytes (KIP-74). So the
-        // partitions that got records go to the end.
-        let isServed = { [assigned] (key: TopicPartition) in requested[key].map { assigned[key]?.position != $0 } ?? false }
-        order = order.filter { !isServed($0) } + order.filter(isServed)
+        // The first partition of a request gets a batch of any size; the others share the remaining bytes (KIP-74). So
+        // the partitions that got records go to the end.
+        let isServed = { [assigned] (key: TopicPartition) in
+            requested[key].map { assigned[key]?.position != $0 } ?? false
+        }
+        fetchOrder = fetchOrder.filter { !isServed($0) } + fetchOrder.filter(isServed)
     }
 
-    private func accept(_ item: FetchResponse.PartitionData, _ key: TopicPartition, _ before: Assigned) {
+    private func accept(_ item: FetchResponse.PartitionData, key: TopicPartition, before: PartitionState) {
         var state = before
         state.failures = 0
-        if item.preferredReadReplica >= 0 { state.preferred = NodeId(item.preferredReadReplica) }
+        if item.preferredReadReplica >= 0 { state.preferredReplica = NodeId(item.preferredReadReplica) }
         let records: FetchedRecords
         do throws(ClientError) {
-            records = try FetchedRecords(key, from: state.position, item)
+            records = try FetchedRecords(key, from: state.position, item: item)
         } catch {
-            return fail(key, error)
+            return fail(key, error: error)
         }
         let end = settings.readsCommitted && item.lastStableOffset >= 0 ? item.lastStableOffset : item.highWatermark
         if records.next > state.position {
@@ -183,24 +187,23 @@ extension Consumer {
         emit(.end(key, now.position))
     }
 
-    private func handleError(_ key: TopicPartition, _ code: ErrorCode, _ hint: LeaderHint?) {
+    private func handleError(_ key: TopicPartition, code: ErrorCode, hint: LeaderHint?) {
         if code == .offsetOutOfRange { return outOfRange(key) }
-        // A damaged batch of the leader stays damaged. Kafka's Java consumer fails there, too.
-        let mayRetry = code.isRetriable && (code != .corruptMessage || assigned[key]?.preferred != nil)
+        // Retrying cannot fix a batch that is corrupt on the leader. Kafka's Java consumer also fails here.
+        let mayRetry = code.isRetriable && (code != .corruptMessage || assigned[key]?.preferredReplica != nil)
         guard mayRetry || code == .unknownTopicId || code == .fencedLeaderEpoch else {
-            return fail(key, .refused(code, "\(key)", nil))
+            return fail(key, error: .refused(code, subject: "\(key)", message: nil))
         }
         retryLater(key)
-        if let hint, client.metadata.learn(hint, of: key) {
+        if let hint, client.metadata.applyLeaderHint(hint, of: key) {
             assigned[key]?.retryAt = loop.now
         } else if code.refreshesMetadata || code == .unknownTopicId {
             refreshLeaders([key.topic])
         }
     }
 
-    /// Applies the `outOfRange` setting if the log really lacks the offset: a leader that does not know the high watermark yet
-    /// may return the error for a valid offset. The client requests the offsets of the log from the leader that new metadata
-    /// names.
+    /// Applies the out-of-range policy, but only after confirming the log's bounds with the current leader. A leader
+    /// that does not know the high watermark yet may return this error for a valid offset.
     private func outOfRange(_ key: TopicPartition) {
         guard let wanted = assigned[key]?.position else { return }
         assigned[key]?.isInFlight = true
@@ -213,11 +216,13 @@ extension Consumer {
             assigned[key] = state
             // A seek has changed the position since the request.
             guard state.position == wanted else { return scheduleFetches() }
-            guard case .success(let found) = result, found.count == 2, found[0].error == nil, found[1].error == nil else {
+            guard case .success(let found) = result, found.count == 2, found[0].error == nil, found[1].error == nil
+            else {
                 retryLater(key)
                 return scheduleFetches()
             }
-            let (start, end) = (found[0].offset, found[1].offset)
+            let start = found[0].offset
+            let end = found[1].offset
             guard wanted < start || wanted > end else {
                 retryLater(key)
                 return scheduleFetches()
@@ -227,7 +232,9 @@ extension Consumer {
             case .earliest: target = start
             case .latest: target = end
             case .nearest: target = wanted < start ? start : end
-            case .fail: return fail(key, .refused(.offsetOutOfRange, "\(key) at offset \(wanted)", nil))
+            case .fail:
+                return fail(
+                    key, error: .refused(.offsetOutOfRange, subject: "\(key) at offset \(wanted)", message: nil))
             }
             assigned[key]?.position = target
             emit(.reset(key, from: wanted, to: target))

@@ -1,8 +1,10 @@
-// A consumer by assignment: its owner says which partitions it reads and from which offsets, and gets the batches.
+// A consumer with manual assignment: the caller chooses the partitions and start offsets, and receives record batches.
 //
-// The consumer has at most one fetch in flight for each broker. Batches count against `bufferBytes` until the owner calls
-// `release`, so a slow owner stops the fetching but not the event loop. The position of a partition moves when its owner gets the
-// batches. Owner: the client's event loop. Fetching is in `Consumer+Fetching`.
+// At most one fetch is in flight per broker. Batches count against `bufferBytes` until the caller calls `release`, so a
+// slow caller pauses fetching without blocking the event loop. A partition's position advances when its batches are
+// delivered.
+//
+// Owner: the client's event loop.
 
 package import Basics
 import Bytes
@@ -24,7 +26,7 @@ package final class Consumer {
     }
 
     /// The state of an assigned partition.
-    struct Assigned {
+    struct PartitionState {
         var position: Offset
         /// The offset where reading stops, or nil.
         var stop: Offset?
@@ -34,15 +36,15 @@ package final class Consumer {
         var retryAt = Instant(nanoseconds: .min)
         var failures = 0
         /// The replica that the broker recommends for reading (KIP-392).
-        var preferred: NodeId?
+        var preferredReplica: NodeId?
     }
 
     package let client: ClusterClient
     package let settings: ConsumerSettings
     package var onEvent: ((Event) -> Void)?
     /// The order of partitions in requests. Those that got records last are at the end.
-    var order: [TopicPartition] = []
-    var assigned: [TopicPartition: Assigned] = [:]
+    var fetchOrder: [TopicPartition] = []
+    var assigned: [TopicPartition: PartitionState] = [:]
     var fetching: Set<NodeId> = []
     var bufferedBytes = 0
     var isScheduled = false
@@ -50,7 +52,7 @@ package final class Consumer {
     /// Fires when a partition may be fetched again after an error.
     private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.scheduleFetches() }
 
-    package init(_ client: ClusterClient, _ settings: ConsumerSettings) {
+    package init(_ client: ClusterClient, settings: ConsumerSettings) {
         self.client = client
         self.settings = settings
     }
@@ -59,18 +61,19 @@ package final class Consumer {
 
     // MARK: Assignment
 
-    /// Begins to read `partition` at `offset`. Reading stops at `stop`, which is the first offset that the owner does not need.
+    /// Begins to read `partition` at `offset`. Reading stops at `stop`, which is the first offset that the owner does
+    /// not need.
     package func assign(_ partition: TopicPartition, from offset: Offset, stop: Offset? = nil) {
         loop.assertInside()
-        if assigned[partition] == nil { order.append(partition) }
-        assigned[partition] = Assigned(position: offset, stop: stop)
+        if assigned[partition] == nil { fetchOrder.append(partition) }
+        assigned[partition] = PartitionState(position: offset, stop: stop)
         scheduleFetches()
     }
 
     /// Stops reading `partition`.
     package func unassign(_ partition: TopicPartition) {
         guard assigned.removeValue(forKey: partition) != nil else { return }
-        order.removeAll { $0 == partition }
+        fetchOrder.removeAll { $0 == partition }
     }
 
     /// Continues at another offset.
@@ -84,7 +87,7 @@ package final class Consumer {
     package func position(_ partition: TopicPartition) -> Offset? { assigned[partition]?.position }
 
     /// Pauses or resumes the reading of a partition.
-    package func setPaused(_ partition: TopicPartition, _ isPaused: Bool) {
+    package func setPaused(_ partition: TopicPartition, isPaused: Bool) {
         assigned[partition]?.isPaused = isPaused
         if !isPaused { scheduleFetches() }
     }
@@ -100,7 +103,7 @@ package final class Consumer {
         isClosed = true
         onEvent = nil
         assigned = [:]
-        order = []
+        fetchOrder = []
         timer.cancel()
     }
 

@@ -1,4 +1,4 @@
-// The settings of a consumer by assignment.
+// Settings for a consumer with manual partition assignment.
 
 import Basics
 
@@ -14,14 +14,14 @@ package struct ConsumerSettings: Sendable {
         case latest
     }
 
-    /// Limit of the records in one response.
-    package var fetchBytesMax = 32 << 20
-    /// Limit of the records of each partition in one response.
-    package var partitionBytesMax = 4 << 20
-    /// The broker responds when it has so many bytes, or after `fetchWait`.
-    package var fetchBytesMin = 1
+    /// The maximum record bytes per response.
+    package var maxFetchBytes = 32 << 20
+    /// The maximum record bytes per partition per response.
+    package var maxPartitionBytes = 4 << 20
+    /// The broker responds once it has this many bytes, or after `fetchWait`.
+    package var minFetchBytes = 1
     package var fetchWait = Duration.milliseconds(500)
-    /// Limit of the batches that the owner has not released. Above it the consumer does not fetch.
+    /// Fetching pauses while unreleased batches occupy this many bytes.
     package var bufferBytes = 64 << 20
     /// If true, the consumer leaves out records of aborted and open transactions.
     package var readsCommitted = false

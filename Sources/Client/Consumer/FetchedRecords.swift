@@ -1,8 +1,8 @@
 // The batches of one partition in a fetch response, and the iteration over their records.
 //
 // Batches stay compressed until the iteration, which may run on any one thread: the event loop must not spend time on
-// decompression. The iteration leaves out control batches, records below the requested offset (the broker sends whole batches,
-// KIP-74), and, with `readsCommitted`, records of aborted transactions (KIP-98).
+// decompression. The iteration leaves out control batches, records below the requested offset (the broker sends whole
+// batches, KIP-74), and, with `readsCommitted`, records of aborted transactions (KIP-98).
 
 package import Basics
 package import Bytes
@@ -24,14 +24,15 @@ package struct FetchedRecords: Sendable {
     package var batches: ByteSlice
     /// The producers of aborted transactions with the first offset of each. Empty if the consumer reads all records.
     package var aborted: [AbortedRange]
-    /// The timestamp of the first record from `from` on. Only a search sets it: there, batches without a match are missing.
+    /// The timestamp of the first record at or after `from`. Set only by searches, which omit batches without a match.
     package var firstTime: Timestamp?
     /// The progress of the reader, for the commits of a group member.
     package var progress: ReadingProgress?
 
     /// The number of records, by the headers of the batches.
     package var recordCount: Int {
-        var (count, sequence) = (0, RecordBatchSequence(batches))
+        var count = 0
+        var sequence = RecordBatchSequence(batches)
         while let batch = sequence.next() { count += batch.header.isControl ? 0 : Int(batch.header.recordCount) }
         return count
     }
@@ -43,24 +44,25 @@ package struct FetchedRecords: Sendable {
 }
 
 extension FetchedRecords {
-    /// The whole batches of a response. Fails if the header of a batch is invalid.
+    /// Takes the complete batches of a response. Throws if a batch header is invalid.
     package init(
-        _ partition: TopicPartition, from offset: Offset, _ item: FetchResponse.PartitionData
+        _ partition: TopicPartition, from offset: Offset, item: FetchResponse.PartitionData
     ) throws(ClientError) {
         let bytes = item.records.slice ?? .empty
-        var (next, whole) = (offset, 0)
+        var next = offset
+        var completeBytes = 0
         var sequence = RecordBatchSequence(bytes)
         while let batch = sequence.next() {
             guard batch.header.isPlausible else {
                 throw .invalid("\(partition): the broker sent an invalid batch after offset \(next)")
             }
-            whole += batch.bytes.count
+            completeBytes += batch.bytes.count
             next = max(next, batch.header.nextOffset)
         }
         self.init(
             partition: partition, from: offset, next: next, highWatermark: Offset(item.highWatermark),
             lastStableOffset: Offset(item.lastStableOffset), logStartOffset: Offset(item.logStartOffset),
-            batches: bytes.prefix(whole),
+            batches: bytes.prefix(completeBytes),
             aborted: (item.abortedTransactions ?? []).map {
                 AbortedRange(producerId: $0.producerId, firstOffset: Offset($0.firstOffset))
             })
@@ -77,7 +79,7 @@ package struct FetchedRecordsError: Error, Hashable, Sendable, CustomStringConve
 }
 
 /// Iterates over fetched records.
-package struct RecordWalk {
+package struct FetchedRecordIterator {
     /// Limit of the decompressed size of a batch.
     package static let expansionLimit = 1 << 30
 
@@ -124,7 +126,7 @@ package struct RecordWalk {
             if header.isControl || header.lastOffset < fetched.from { continue }
             if header.isTransactional, abortedProducers.contains(header.producerId) { continue }
             do throws(RecordError) {
-                reader = try RecordReader(batch, expansionLimit: RecordWalk.expansionLimit)
+                reader = try RecordReader(batch, expansionLimit: FetchedRecordIterator.expansionLimit)
             } catch {
                 throw failure("\(error)")
             }
@@ -145,7 +147,8 @@ package struct RecordWalk {
 }
 
 extension RecordBatch {
-    /// Whether a control batch marks an aborted transaction. Its key has a version (int16) and a type (int16); type 0 is abort.
+    /// Whether a control batch marks an aborted transaction. Its key has a version (int16) and a type (int16); type 0
+    /// is abort.
     fileprivate var isAbortMarker: Bool {
         guard var reader = try? RecordReader(self, expansionLimit: 1 << 16), let record = try? reader.next(),
             let key = record.key, key.count >= 4

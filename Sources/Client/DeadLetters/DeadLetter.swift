@@ -1,5 +1,5 @@
-// A record that a consumer could not process, in a dead-letter topic. Its headers name the source and the reason, in the format
-// of share groups (KIP-1191), of Kafka Connect (KIP-298) or of Spring.
+// A record that a consumer could not process, in a dead-letter topic. Its headers name the source and the reason, in
+// the format of share groups (KIP-1191), of Kafka Connect (KIP-298) or of Spring.
 
 package import Basics
 package import Bytes
@@ -14,7 +14,7 @@ package struct DeadLetter: Sendable {
     /// The record in the dead-letter topic.
     package let record: Record
     package let partition: TopicPartition
-    /// The topic from which it came; nil if the record has no such header.
+    /// The source topic, or nil if no header names it.
     package private(set) var topic: String?
     /// Where the original record is or was.
     package private(set) var source: (partition: TopicPartition, offset: Offset)?
@@ -39,7 +39,8 @@ package struct DeadLetter: Sendable {
         func text(_ names: String...) -> String? { names.compactMap { causes[$0]?.validString }.first { !$0.isEmpty } }
         topic = text("topic", "original-topic")
         if let topic,
-            let partition = text("partition").flatMap({ Int32($0) }) ?? causes["original-partition"].flatMap(DeadLetter.number),
+            let partition = text("partition").flatMap({ Int32($0) })
+                ?? causes["original-partition"].flatMap(DeadLetter.number),
             let offset = text("offset").flatMap({ Int64($0) }) ?? causes["original-offset"].flatMap(DeadLetter.number)
         {
             source = (TopicPartition(topic, partition), Offset(offset))
@@ -49,7 +50,7 @@ package struct DeadLetter: Sendable {
         reason = text("message", "exception.message", "exception-message")
     }
 
-    /// Spring writes numbers as bytes.
+    /// Decodes a binary integer, as Spring writes them.
     private static func number<Value: FixedWidthInteger & BitwiseCopyable>(_ bytes: ByteSlice) -> Value? {
         bytes.count == MemoryLayout<Value>.size ? bytes.load(Value.self, at: 0) : nil
     }

@@ -1,4 +1,4 @@
-// A dead-letter topic, and how far its letters were brought back.
+// A dead-letter topic and its redrive progress. Redriving republishes dead letters to their source topics.
 
 package import Basics
 import Environment
@@ -9,84 +9,87 @@ package struct DeadLetterTopic: Sendable {
         package var partition: TopicPartition
         package var start: Offset
         package var end: Offset
-        /// The dead letters below it were brought back.
+        /// All dead letters below this offset have been redriven.
         package var redriven: Offset
-        /// Those at or above `redriven` that were brought back one by one.
-        package var returned: Set<Offset> = []
+        /// Offsets at or above `redriven` that were redriven individually.
+        package var individuallyRedriven: Set<Offset> = []
 
-        /// The dead letters that wait.
-        package var waiting: ReadingRange { ReadingRange(partition: partition, from: max(start, redriven), to: end) }
+        /// The offset range that contains the pending dead letters.
+        package var pending: ReadingRange { ReadingRange(partition: partition, from: max(start, redriven), to: end) }
 
-        /// The offsets of the first dead letters that wait, `countMax` of them at most.
-        package func waiting(atMost countMax: Int) -> ReadingRange {
-            var range = waiting
-            guard Int64(countMax) < range.to - range.from else { return range }
-            var end = range.from + Int64(countMax)
-            for offset in returned.sorted() where offset >= range.from && offset < end { end = end + 1 }
+        /// The offset range of the first `maxCount` pending dead letters.
+        package func pending(atMost maxCount: Int) -> ReadingRange {
+            var range = pending
+            guard Int64(maxCount) < range.to - range.from else { return range }
+            var end = range.from + Int64(maxCount)
+            for offset in individuallyRedriven.sorted() where offset >= range.from && offset < end { end = end + 1 }
             range.to = min(end, range.to)
             return range
         }
 
-        fileprivate var waitingCount: Int64 {
-            max(0, waiting.to - waiting.from) - Int64(returned.count { $0 >= waiting.from && $0 < waiting.to })
+        fileprivate var pendingCount: Int64 {
+            max(0, pending.to - pending.from)
+                - Int64(individuallyRedriven.count { $0 >= pending.from && $0 < pending.to })
         }
 
-        package func isReturned(_ offset: Offset) -> Bool { offset < redriven || returned.contains(offset) }
+        package func isRedriven(_ offset: Offset) -> Bool { offset < redriven || individuallyRedriven.contains(offset) }
 
         /// The metadata of the committed offset.
-        var marks: String { ReturnMarks.text(returned, from: redriven) }
+        var commitMetadata: String { RedriveMarks.text(individuallyRedriven, from: redriven) }
 
-        /// Notes that the dead letter at `offset` was brought back.
+        /// Marks the dead letter at `offset` as redriven.
         mutating func mark(_ offset: Offset) {
-            guard !isReturned(offset) else { return }
-            returned.insert(offset)
-            joinMarks()
+            guard !isRedriven(offset) else { return }
+            individuallyRedriven.insert(offset)
+            coalesceMarks()
         }
 
-        /// Notes that all dead letters below `offset` were brought back.
+        /// Marks all dead letters below `offset` as redriven.
         mutating func markAll(below offset: Offset) {
             redriven = max(redriven, offset)
-            returned = returned.filter { $0 >= redriven }
-            joinMarks()
+            individuallyRedriven = individuallyRedriven.filter { $0 >= redriven }
+            coalesceMarks()
         }
 
-        private mutating func joinMarks() { while returned.remove(redriven) != nil { redriven = redriven + 1 } }
+        private mutating func coalesceMarks() {
+            while individuallyRedriven.remove(redriven) != nil { redriven = redriven + 1 }
+        }
     }
 
-    /// The setting of a topic that share groups may use.
+    /// The topic setting that lets share groups use it as a dead-letter topic.
     package static let enabledKey = "errors.deadletterqueue.group.enable"
-    /// The setting of a share group that names its topic.
+    /// The share group setting that names its dead-letter topic.
     package static let nameKey = "errors.deadletterqueue.topic.name"
 
     package let name: String
     package var partitions: [Partition]
 
-    /// The group whose committed offsets are behind the dead letters that were brought back. It is the transactional id, too.
+    /// The group whose committed offsets store the redrive progress. Also used as the transactional ID.
     var redriveGroup: String { RedriveGroup.name(of: name) }
 
-    package var waitingCount: Int64 { partitions.reduce(0) { $0 + $1.waitingCount } }
-    package var redrivenCount: Int64 { partitions.reduce(0) { $0 + max(0, $1.end - $1.start) - $1.waitingCount } }
+    package var pendingCount: Int64 { partitions.reduce(0) { $0 + $1.pendingCount } }
+    package var redrivenCount: Int64 { partitions.reduce(0) { $0 + max(0, $1.end - $1.start) - $1.pendingCount } }
 
-    /// The oldest dead letters that were not brought back, `countMax` of them at most.
-    package func waitingLetters(atMost countMax: Int, _ client: some WaitingClient) throws -> [DeadLetter] {
-        var reader = RangeReader(client, partitions.map(\.waiting))
-        var letters: [DeadLetter] = []
-        while letters.count < countMax, let next = try reader.next() {
-            let place = partitions.first { $0.partition == next.partition }
-            let waiting = next.records.filter { place?.isReturned($0.offset) != true }
-            letters += waiting.prefix(countMax - letters.count).map { DeadLetter($0, in: next.partition) }
+    /// Returns up to `maxCount` of the oldest dead letters that have not been redriven.
+    package func pendingDeadLetters(atMost maxCount: Int, client: some BlockingClient) throws -> [DeadLetter] {
+        var reader = RangeReader(client, ranges: partitions.map(\.pending))
+        var deadLetters: [DeadLetter] = []
+        while deadLetters.count < maxCount, let next = try reader.next() {
+            let progress = partitions.first { $0.partition == next.partition }
+            let pending = next.records.filter { progress?.isRedriven($0.offset) != true }
+            deadLetters += pending.prefix(maxCount - deadLetters.count).map { DeadLetter($0, in: next.partition) }
         }
-        return letters
+        return deadLetters
     }
 
-    package init(_ name: String, _ client: some WaitingClient) throws(ClientError) {
+    package init(_ name: String, client: some BlockingClient) throws(ClientError) {
         self.name = name
-        let info: TopicInfo = try client.ask { $0.topic(name, completion: $1) }
+        let info: TopicInfo = try client.perform { $0.topic(name, completion: $1) }
         let all = info.topicPartitions
         let offsets = try client.offsetsByPartition(all.with([.start, .end]), readsCommitted: true)
         let coordinator = client.coordinator(of: RedriveGroup.name(of: name))
         defer { coordinator.close() }
-        let committed: [CommittedOffset] = try client.ask {
+        let committed: [CommittedOffset] = try client.perform {
             $0.fetchOffsets(coordinator.value, partitions: nil, requireStable: true, completion: $1)
         }
         partitions = all.map { partition in
@@ -95,17 +98,17 @@ package struct DeadLetterTopic: Sendable {
             let redriven = mark?.offset ?? .zero
             return Partition(
                 partition: partition, start: offset(.start), end: offset(.end), redriven: redriven,
-                returned: mark.map { ReturnMarks.offsets(in: $0.metadata, from: redriven) } ?? [])
+                individuallyRedriven: mark.map { RedriveMarks.offsets(in: $0.metadata, from: redriven) } ?? [])
         }
     }
 }
 
-/// The dead letters that were brought back one by one, as the metadata of the committed offset have them: `returned:` and their
-/// distances from that offset.
-enum ReturnMarks {
+/// Encodes individually redriven offsets in a committed offset's metadata: the prefix "returned:", then comma-separated
+/// deltas from the committed offset.
+enum RedriveMarks {
     private static let prefix = "returned:"
     /// The default of `offset.metadata.max.bytes`.
-    static let bytesMax = 4096
+    static let maxBytes = 4096
 
     static func text(_ offsets: Set<Offset>, from start: Offset) -> String {
         offsets.isEmpty ? "" : prefix + offsets.sorted().map { "\($0 - start)" }.joined(separator: ",")

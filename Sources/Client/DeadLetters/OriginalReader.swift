@@ -1,5 +1,5 @@
-// Reads the records that dead letters without content name. Such letters come in the order of their records, so that one response of a topic
-// has the records of many.
+// Reads the original records for dead letters that carry only a reference. Dead letters follow source order, so one
+// cached fetch response serves many of them.
 
 import Basics
 import Environment
@@ -7,24 +7,24 @@ import Records
 import WireProtocol
 
 package struct OriginalReader {
-    /// Topics and partitions whose last response is kept.
-    private static let placesMax = 8
+    /// The number of partitions whose last response is cached.
+    private static let maxCursors = 8
 
-    /// What is left of the last response of a partition.
-    private struct Place {
+    /// The unread part of a partition's last fetch response.
+    private struct Cursor {
         var partition: TopicPartition
-        /// The walk has passed all records below it.
+        /// The iterator has passed all records below this offset.
         var position: Offset
         var end: Offset
-        var walk: RecordWalk
-        /// The record that the walk has reached, if it is behind those that were asked for.
+        var iterator: FetchedRecordIterator
+        /// The lookahead record, already taken from the iterator.
         var next: Record?
 
         /// Returns the record at `offset`, which is not below `position`; nil if there is none.
         mutating func record(at offset: Offset) throws -> Record? {
             position = offset
             while true {
-                guard let found = try next ?? walk.next() else { return nil }
+                guard let found = try next ?? iterator.next() else { return nil }
                 next = found
                 if found.offset >= offset { return found.offset == offset ? found : nil }
                 next = nil
@@ -32,16 +32,18 @@ package struct OriginalReader {
         }
     }
 
-    private let client: any WaitingClient
-    /// In the order of their last use.
-    private var places: [Place] = []
+    private let client: any BlockingClient
+    /// Least recently used first.
+    private var cursors: [Cursor] = []
 
-    package init(_ client: any WaitingClient) { self.client = client }
+    package init(_ client: any BlockingClient) { self.client = client }
 
-    /// The record that failed: its content is in the dead letter, or still in the topic from which it came. Nil if it is gone.
-    package mutating func original(of letter: DeadLetter) throws -> OriginalRecord? {
-        guard !letter.hasContent, let source = letter.source else {
-            return OriginalRecord(key: letter.record.key, value: letter.record.value, headers: letter.originalHeaders)
+    /// Returns the failed record, from the dead letter itself or from the source topic. Returns nil if it has been
+    /// deleted.
+    package mutating func original(of deadLetter: DeadLetter) throws -> OriginalRecord? {
+        guard !deadLetter.hasContent, let source = deadLetter.source else {
+            return OriginalRecord(
+                key: deadLetter.record.key, value: deadLetter.record.value, headers: deadLetter.originalHeaders)
         }
         return try record(at: source.offset, of: source.partition).map {
             OriginalRecord(key: $0.key, value: $0.value, headers: $0.headers)
@@ -49,24 +51,25 @@ package struct OriginalReader {
     }
 
     private mutating func record(at offset: Offset, of partition: TopicPartition) throws -> Record? {
-        var place: Place
-        if let index = places.firstIndex(where: { $0.partition == partition }), places[index].position <= offset,
-            offset < places[index].end
+        var cursor: Cursor
+        if let index = cursors.firstIndex(where: { $0.partition == partition }), cursors[index].position <= offset,
+            offset < cursors[index].end
         {
-            place = places.remove(at: index)
+            cursor = cursors.remove(at: index)
         } else {
-            places.removeAll { $0.partition == partition }
+            cursors.removeAll { $0.partition == partition }
             let result: Result<[FetchedRecords], ClientError> = client.result {
-                $0.fetchRecords([(partition, offset)], bytesMax: 1 << 20, completion: $1)
+                $0.fetchRecords([(partition, offset)], maxBytes: 1 << 20, completion: $1)
             }
             if case .failure(.refused(.offsetOutOfRange, _)) = result { return nil }
             guard let fetched = try result.get().first else { return nil }
-            place = Place(partition: partition, position: offset, end: fetched.next, walk: RecordWalk(fetched))
+            cursor = Cursor(
+                partition: partition, position: offset, end: fetched.next, iterator: FetchedRecordIterator(fetched))
         }
         defer {
-            if places.count == OriginalReader.placesMax { places.removeFirst() }
-            places.append(place)
+            if cursors.count == OriginalReader.maxCursors { cursors.removeFirst() }
+            cursors.append(cursor)
         }
-        return try place.record(at: offset)
+        return try cursor.record(at: offset)
     }
 }

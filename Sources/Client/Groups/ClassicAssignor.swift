@@ -1,16 +1,17 @@
-// The assignors of classic groups, by which the leader of a group assigns partitions to members. They have the names and results
-// of Kafka's assignors, since members may use different clients. Pure functions; members have Kafka's order (static ones sorted
-// by instance id).
+// The assignors of classic groups, by which the leader of a group assigns partitions to members. They have the names
+// and results of Kafka's assignors, since members may use different clients. Pure functions; members have Kafka's order
+// (static ones sorted by instance id).
 
 package import Basics
 
 /// An assignor of classic groups.
 package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
-    /// Assigns neighbouring partitions of each topic to each member.
+    /// Assigns each member a contiguous range of each topic's partitions.
     case range
     /// Assigns the partitions to the members in turn.
     case roundRobin = "roundrobin"
-    /// Balances with the fewest moves. A partition that moves is revoked in one rebalance and assigned in the next (KIP-429).
+    /// Balances with the fewest moves. A partition that moves is revoked in one rebalance and assigned in the next
+    /// (KIP-429).
     case cooperativeSticky = "cooperative-sticky"
 
     /// Whether members keep their partitions while they rejoin.
@@ -26,7 +27,8 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         package var generation: Int32
 
         package init(
-            id: String, instanceId: String? = nil, topics: [String], owned: [TopicPartition] = [], generation: Int32 = -1
+            id: String, instanceId: String? = nil, topics: [String], owned: [TopicPartition] = [],
+            generation: Int32 = -1
         ) {
             self.id = id
             self.instanceId = instanceId
@@ -43,53 +45,55 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         let ordered = members.sorted { $0.rank < $1.rank }
         var result = Dictionary(ordered.map { ($0.id, [TopicPartition]()) }) { first, _ in first }
         switch self {
-        case .range: Self.range(ordered, counts, &result)
-        case .roundRobin: Self.roundRobin(ordered, counts, &result)
-        case .cooperativeSticky: Self.cooperative(ordered, counts, &result)
+        case .range: Self.range(ordered, counts: counts, result: &result)
+        case .roundRobin: Self.roundRobin(ordered, counts: counts, result: &result)
+        case .cooperativeSticky: Self.cooperative(ordered, counts: counts, result: &result)
         }
         return result
     }
 
     private static func range(
-        _ members: [Member], _ counts: [String: Int], _ result: inout [String: [TopicPartition]]
+        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
         for topic in Set(members.flatMap(\.topics)).sorted() {
-            let readers = members.filter { $0.topics.contains(topic) }
+            let subscribers = members.filter { $0.topics.contains(topic) }
             let count = counts[topic] ?? 0
-            let (each, more) = count.quotientAndRemainder(dividingBy: readers.count)
+            let (each, more) = count.quotientAndRemainder(dividingBy: subscribers.count)
             var next = 0
-            for (index, reader) in readers.enumerated() {
+            for (index, reader) in subscribers.enumerated() {
                 let size = each + (index < more ? 1 : 0)
-                result[reader.id, default: []] += (next..<next + size).map { TopicPartition(topic, Int32(clamping: $0)) }
+                result[reader.id, default: []] += (next..<next + size).map {
+                    TopicPartition(topic, Int32(clamping: $0))
+                }
                 next += size
             }
         }
     }
 
     private static func roundRobin(
-        _ members: [Member], _ counts: [String: Int], _ result: inout [String: [TopicPartition]]
+        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
         guard !members.isEmpty else { return }
         let topics = members.map { Set($0.topics) }
-        var turn = 0
-        for partition in allPartitions(members, counts) {
-            while !topics[turn % members.count].contains(partition.topic) { turn += 1 }
-            result[members[turn % members.count].id, default: []].append(partition)
-            turn += 1
+        var cursor = 0
+        for partition in allPartitions(members, counts: counts) {
+            while !topics[cursor % members.count].contains(partition.topic) { cursor += 1 }
+            result[members[cursor % members.count].id, default: []].append(partition)
+            cursor += 1
         }
     }
 
-    private static func allPartitions(_ members: [Member], _ counts: [String: Int]) -> [TopicPartition] {
+    private static func allPartitions(_ members: [Member], counts: [String: Int]) -> [TopicPartition] {
         Set(members.flatMap(\.topics)).sorted().flatMap { topic in
             (0..<(counts[topic] ?? 0)).map { TopicPartition(topic, Int32(clamping: $0)) }
         }
     }
 
     private static func cooperative(
-        _ members: [Member], _ counts: [String: Int], _ result: inout [String: [TopicPartition]]
+        _ members: [Member], counts: [String: Int], result: inout [String: [TopicPartition]]
     ) {
-        let owners = owners(members, counts)
-        let target = balanced(members, allPartitions(members, counts), owners)
+        let owners = owners(members, counts: counts)
+        let target = balanced(members, partitions: allPartitions(members, counts: counts), owners: owners)
         for (partition, member) in target.sorted(by: { $0.key < $1.key }) {
             // Another member must revoke the partition first. The next rebalance assigns it.
             if let owner = owners[partition], owner != member { continue }
@@ -97,9 +101,9 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         }
     }
 
-    /// Returns the owners that still subscribe to the topics. If two members claim a partition, the one with the later generation
-    /// owns it, and neither if the generations are equal.
-    private static func owners(_ members: [Member], _ counts: [String: Int]) -> [TopicPartition: String] {
+    /// Returns the owners that still subscribe to the topics. If two members claim a partition, the one with the later
+    /// generation owns it, and neither if the generations are equal.
+    private static func owners(_ members: [Member], counts: [String: Int]) -> [TopicPartition: String] {
         var owners: [TopicPartition: (member: String, generation: Int32)] = [:]
         var disputed: Set<TopicPartition> = []
         for member in members {
@@ -118,14 +122,14 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
         return owners.mapValues(\.member)
     }
 
-    /// Assigns each partition to a subscriber of its topic with few moves. If the subscriptions are equal, the loads differ by
-    /// one at most.
+    /// Assigns each partition to a subscriber of its topic with few moves. If the subscriptions are equal, the loads
+    /// differ by one at most.
     private static func balanced(
-        _ members: [Member], _ partitions: [TopicPartition], _ owners: [TopicPartition: String]
+        _ members: [Member], partitions: [TopicPartition], owners: [TopicPartition: String]
     ) -> [TopicPartition: String] {
-        var readers: [String: [Int]] = [:]
+        var subscribers: [String: [Int]] = [:]
         for (index, member) in members.enumerated() {
-            for topic in Set(member.topics) { readers[topic, default: []].append(index) }
+            for topic in Set(member.topics) { subscribers[topic, default: []].append(index) }
         }
         var loads = members.map { _ in 0 }
         var target: [TopicPartition: Int] = [:]
@@ -136,17 +140,19 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
             loads[index] += 1
         }
         for partition in partitions where target[partition] == nil {
-            guard let least = readers[partition.topic]?.min(by: { loads[$0] < loads[$1] }) else { continue }
+            guard let least = subscribers[partition.topic]?.min(by: { loads[$0] < loads[$1] }) else { continue }
             target[partition] = least
             loads[least] += 1
         }
-        // Partitions move from the member with the highest load to the one with the lowest while that improves the balance.
+        // Partitions move from the member with the highest load to the one with the lowest while that improves the
+        // balance.
         var hasMoved = true
         while hasMoved {
             hasMoved = false
             for partition in partitions {
                 guard let from = target[partition],
-                    let least = readers[partition.topic]?.min(by: { loads[$0] < loads[$1] }), loads[from] > loads[least] + 1
+                    let least = subscribers[partition.topic]?.min(by: { loads[$0] < loads[$1] }),
+                    loads[from] > loads[least] + 1
                 else { continue }
                 target[partition] = least
                 loads[from] -= 1
@@ -154,25 +160,30 @@ package enum ClassicAssignor: String, Hashable, Sendable, CaseIterable {
                 hasMoved = true
             }
         }
-        return balancedAssignment(members, partitions, owners.compactMapValues { positions[$0] }, target).mapValues {
+        return balancedAssignment(
+            members, partitions: partitions, previousOwners: owners.compactMapValues { positions[$0] }, target: target
+        ).mapValues {
             members[$0].id
         }
     }
 
     /// Returns the best possible balance with the fewest moves.
     private static func balancedAssignment(
-        _ members: [Member], _ partitions: [TopicPartition], _ homes: [TopicPartition: Int], _ target: [TopicPartition: Int]
+        _ members: [Member], partitions: [TopicPartition], previousOwners: [TopicPartition: Int],
+        target: [TopicPartition: Int]
     ) -> [TopicPartition: Int] {
         let topics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }
-        let readers = topics.map { topic in members.indices.filter { members[$0].topics.contains(topic.key) } }
+        let subscribers = topics.map { topic in members.indices.filter { members[$0].topics.contains(topic.key) } }
         var balance = PartitionBalance(
             owners: topics.map { $0.value.map { target[$0] ?? PartitionBalance.nobody } },
-            formerOwners: topics.map { $0.value.map { homes[$0] ?? PartitionBalance.nobody } },
-            subscribers: readers, memberCount: members.count)
+            formerOwners: topics.map { $0.value.map { previousOwners[$0] ?? PartitionBalance.nobody } },
+            subscribers: subscribers, memberCount: members.count)
         balance.rebalance()
         var result: [TopicPartition: Int] = [:]
         for (topic, owners) in zip(topics, balance.owners) {
-            for (partition, owner) in zip(topic.value, owners) where owner != PartitionBalance.nobody { result[partition] = owner }
+            for (partition, owner) in zip(topic.value, owners) where owner != PartitionBalance.nobody {
+                result[partition] = owner
+            }
         }
         return result
     }

@@ -1,5 +1,5 @@
-// The leader of a classic group computes the assignment from the subscriptions of all members. It starts a rebalance when a topic
-// has got more partitions.
+// The leader of a classic group computes the assignment from the subscriptions of all members. It starts a rebalance
+// when a topic has got more partitions.
 
 import Basics
 import Bytes
@@ -10,12 +10,14 @@ extension ClassicMembership {
     typealias Assignments = [SyncGroupRequest.SyncGroupRequestAssignment]
 
     /// Computes the assignment for the members that `response` lists.
-    func lead(
-        _ response: JoinGroupResponse, _ assignor: ClassicAssignor?, completion: @escaping ResultHandler<(Assignments, Leadership)>
+    func computeAssignment(
+        _ response: JoinGroupResponse, assignor: ClassicAssignor?,
+        completion: @escaping ResultHandler<(Assignments, Leadership)>
     ) {
         guard let assignor else {
             let name = response.protocolName ?? ""
-            return completion(.failure(.invalid("the coordinator chose the assignor '\(name)', which this member does not offer")))
+            return completion(
+                .failure(.invalid("the coordinator chose the assignor '\(name)', which this member does not offer")))
         }
         let members: [ClassicAssignor.Member]
         do {
@@ -29,13 +31,13 @@ extension ClassicMembership {
                 result.map { metadata in
                     var counts: [String: Int] = [:]
                     for topic in topics { counts[topic] = metadata[topic]?.partitions.count ?? 0 }
-                    return Self.assign(members, assignor, counts)
+                    return Self.assign(members, assignor: assignor, counts: counts)
                 })
         }
     }
 
-    /// Starts a rebalance if a topic has got more partitions since the leader computed the assignment: they have no owner. A
-    /// broker with old metadata may report fewer partitions, which changes nothing.
+    /// Starts a rebalance if a topic has got more partitions since the leader computed the assignment: they have no
+    /// owner. A broker with old metadata may report fewer partitions, which changes nothing.
     func checkPartitionCounts(mayRefresh: Bool = true) {
         guard case .stable(let leadership?) = state else { return }
         let counts = leadership.partitionCounts
@@ -43,7 +45,7 @@ extension ClassicMembership {
             return join(reason: "a topic has got more partitions")
         }
         let topics = counts.keys.sorted()
-        guard mayRefresh, topics.contains(where: client.isOld) else { return }
+        guard mayRefresh, topics.contains(where: client.isStale) else { return }
         let attempt = attempt
         client.refreshMetadata(topics: topics, deadline: loop.now + settings.sessionTimeout) { [weak self] result in
             if let self, attempt == self.attempt, case .success = result { checkPartitionCounts(mayRefresh: false) }
@@ -52,7 +54,7 @@ extension ClassicMembership {
 
     /// A cooperative assignor leaves out the partitions that another member must revoke first.
     private static func assign(
-        _ members: [ClassicAssignor.Member], _ assignor: ClassicAssignor, _ counts: [String: Int]
+        _ members: [ClassicAssignor.Member], assignor: ClassicAssignor, counts: [String: Int]
     ) -> (Assignments, Leadership) {
         let assigned = assignor.assign(members, counts: counts)
         let count = assigned.values.reduce(0) { $0 + $1.count }

@@ -1,7 +1,7 @@
-// A member of a classic group: JoinGroup, SyncGroup, heartbeats, LeaveGroup.
+// A member of a classic group: JoinGroup, SyncGroup, heartbeats and LeaveGroup.
 //
-// With an eager assignor the member revokes all partitions before it rejoins. With a cooperative assignor it revokes only the
-// partitions that move, and then rejoins (KIP-429). The work of the group's leader is in `ClassicMembership+Leading`.
+// With an eager assignor, the member revokes all partitions before it rejoins. With a cooperative assignor, it revokes
+// only the partitions that move, and then rejoins (KIP-429).
 
 import Basics
 import Bytes
@@ -43,7 +43,7 @@ final class ClassicMembership: Membership {
         var hasUnassigned = false
     }
 
-    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: GroupConsumerSettings) {
+    init(_ client: ClusterClient, coordinator: CoordinatorClient, settings: GroupConsumerSettings) {
         self.client = client
         self.coordinator = coordinator
         self.settings = settings
@@ -52,7 +52,9 @@ final class ClassicMembership: Membership {
     }
 
     var loop: any EventLoop { client.loop }
-    private var isCooperative: Bool { settings.assignors.allSatisfy(\.isCooperative) || (assignor?.isCooperative ?? false) }
+    private var isCooperative: Bool {
+        settings.assignors.allSatisfy(\.isCooperative) || (assignor?.isCooperative ?? false)
+    }
 
     private var hasLeft: Bool { if case .left = state { true } else { false } }
     private var isRevoking: Bool { if case .revoking = state { true } else { false } }
@@ -104,7 +106,8 @@ final class ClassicMembership: Membership {
             $0.reason = reason
         }
         let responseTimeout = settings.rebalanceTimeout + .seconds(5)
-        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) {
+            [weak self] result in
             guard let self, attempt == self.attempt, !hasLeft else { return }
             switch result {
             case .success(let response): handleJoin(response)
@@ -119,25 +122,29 @@ final class ClassicMembership: Membership {
         identity.memberId = response.memberId
         identity.generation = response.generationId
         assignor = response.protocolName.flatMap { ClassicAssignor(rawValue: $0) }
-        guard response.leader == response.memberId else { return sync([], nil) }
+        guard response.leader == response.memberId else { return sync([], leadership: nil) }
         let attempt = attempt
-        lead(response, assignor) { [weak self] result in
+        computeAssignment(response, assignor: assignor) { [weak self] result in
             guard let self, attempt == self.attempt, !hasLeft else { return }
             switch result {
             case .success(let (assignments, leadership)):
-                guard response.skipAssignment else { return sync(assignments, leadership) }
-                // A static leader that came back gets the previous assignment, which may have left partitions unassigned.
+                guard response.skipAssignment else { return sync(assignments, leadership: leadership) }
+                // A static leader that came back gets the previous assignment, which may have left partitions
+                // unassigned.
                 let hasUnassigned = self.assignor?.isCooperative ?? false
-                sync([], Leadership(partitionCounts: leadership.partitionCounts, hasUnassigned: hasUnassigned))
-            // Without metadata of the topics there is no assignment. The leader of the next generation requests it again.
+                sync(
+                    [],
+                    leadership: Leadership(partitionCounts: leadership.partitionCounts, hasUnassigned: hasUnassigned))
+            // Without metadata of the topics there is no assignment. The leader of the next generation requests it
+            // again.
             case .failure(.timedOut): join(reason: "the topics are not known")
             case .failure(let error): fail(error)
             }
         }
     }
 
-    /// An unassigned partition gets an owner when its previous owner rejoins. A static member that restarts meanwhile does
-    /// not rejoin for that, so the leader starts a rebalance when the rebalance timeout has passed.
+    /// An unassigned partition gets an owner when its previous owner rejoins. A static member that restarts meanwhile
+    /// does not rejoin for that, so the leader starts a rebalance when the rebalance timeout has passed.
     private func watchUnassigned() {
         let attempt = attempt
         _ = loop.schedule(at: loop.now + settings.rebalanceTimeout) { [weak self] in
@@ -146,7 +153,7 @@ final class ClassicMembership: Membership {
         }
     }
 
-    private func sync(_ assignments: Assignments, _ leadership: Leadership?) {
+    private func sync(_ assignments: Assignments, leadership: Leadership?) {
         let request = SyncGroupRequest {
             $0.groupId = settings.group
             $0.generationId = identity.generation
@@ -158,16 +165,17 @@ final class ClassicMembership: Membership {
         }
         let attempt = attempt
         let responseTimeout = settings.rebalanceTimeout + .seconds(5)
-        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) {
+            [weak self] result in
             guard let self, attempt == self.attempt, !hasLeft else { return }
             switch result {
-            case .success(let response): handleSync(response, leadership)
+            case .success(let response): handleSync(response, leadership: leadership)
             case .failure(let error): fail(error)
             }
         }
     }
 
-    private func handleSync(_ response: SyncGroupResponse, _ leadership: Leadership?) {
+    private func handleSync(_ response: SyncGroupResponse, leadership: Leadership?) {
         guard !response.errorCode.isError else { return handleError(response.errorCode, memberId: nil) }
         lastResponse = loop.now
         let partitions: [TopicPartition]
@@ -184,7 +192,8 @@ final class ClassicMembership: Membership {
     }
 
     private func applyAssignment(_ partitions: [TopicPartition]) {
-        let (before, after) = (Set(owned), Set(partitions))
+        let before = Set(owned)
+        let after = Set(partitions)
         let revoked = owned.filter { !after.contains($0) }
         owned = partitions
         let added = partitions.filter { !before.contains($0) }
@@ -206,13 +215,13 @@ final class ClassicMembership: Membership {
             identity.memberId = memberId ?? ""
             sendJoin("joins")
         case .rebalanceInProgress:
-            // JoinGroup names the partitions that the member still has. It must not miss those being revoked: the leader
-            // would assign them to other members too early.
+            // JoinGroup names the partitions that the member still has. It must not miss those being revoked: the
+            // leader would assign them to other members too early.
             if isRevoking { scheduleHeartbeat() } else { join(reason: "a rebalance is in progress") }
         case .unknownMemberId, .illegalGeneration:
             if code == .unknownMemberId { identity.memberId = "" }
             rejoinWithoutPartitions("the coordinator does not know the member")
-        default: fail(.refused(code, "group '\(settings.group)'", nil))
+        default: fail(.refused(code, subject: "group '\(settings.group)'", message: nil))
         }
     }
 
@@ -260,7 +269,8 @@ final class ClassicMembership: Membership {
             $0.groupInstanceId = settings.instanceId
         }
         let attempt = attempt
-        coordinator.send(request, deadline: lastResponse + settings.sessionTimeout, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, deadline: lastResponse + settings.sessionTimeout, code: \.errorCode) {
+            [weak self] result in
             guard let self, attempt == self.attempt, sendsHeartbeats else { return }
             switch result {
             case .success(let response) where response.errorCode.isError: handleError(response.errorCode, memberId: nil)

@@ -1,5 +1,6 @@
-// The subscriptions and assignments that members of classic groups exchange through the coordinator, which does not read them.
-// Each begins with its version. A member reads an unknown version as the newest version that it knows (KIP-429).
+// The subscriptions and assignments that members of classic groups exchange through the coordinator, which does not
+// read them. Each begins with its version. A member reads an unknown version as the newest version that it knows
+// (KIP-429).
 
 package import Basics
 package import Bytes

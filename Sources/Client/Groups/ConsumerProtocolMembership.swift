@@ -1,8 +1,8 @@
 // A member of a group with the protocol `consumer` (KIP-848). One request, ConsumerGroupHeartbeat, joins, reports the
 // subscription and the partitions, brings the target assignment and leaves.
 //
-// The coordinator computes the assignment. The member first revokes the partitions that the target does not name and reports
-// that; the coordinator assigns a partition when its previous owner has revoked it.
+// The coordinator computes the assignment. The member first revokes the partitions that the target does not name and
+// reports that; the coordinator assigns a partition when its previous owner has revoked it.
 
 import Basics
 import Environment
@@ -11,7 +11,7 @@ import WireProtocol
 final class ConsumerProtocolMembership: Membership {
     private static let joinEpoch: Int32 = 0
     private static let leaveEpoch: Int32 = -1
-    /// A static member leaves with it and keeps its partitions until its session ends.
+    /// The epoch a static member sends to leave while keeping its partitions until its session expires.
     private static let temporaryLeaveEpoch: Int32 = -2
 
     private enum State {
@@ -31,7 +31,7 @@ final class ConsumerProtocolMembership: Membership {
     private var state = State.active(Session())
     private var interval = Duration.seconds(5)
 
-    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: GroupConsumerSettings) {
+    init(_ client: ClusterClient, coordinator: CoordinatorClient, settings: GroupConsumerSettings) {
         self.client = client
         self.coordinator = coordinator
         self.settings = settings
@@ -44,7 +44,7 @@ final class ConsumerProtocolMembership: Membership {
     private var loop: any EventLoop { client.loop }
 
     func start() {
-        if case .active(let session) = state { send(.full, session) }
+        if case .active(let session) = state { send(.full, session: session) }
     }
 
     /// Whether the member still is in `session`. Responses and timers of an earlier session are ignored.
@@ -54,17 +54,17 @@ final class ConsumerProtocolMembership: Membership {
 
     // MARK: Heartbeats
 
-    private func schedule(_ content: HeartbeatContent, in delay: Duration, _ session: Session) {
+    private func schedule(_ content: HeartbeatContent, in delay: Duration, session: Session) {
         if case .scheduled(let timer?, _) = session.heartbeat { loop.cancel(timer) }
         let timer = loop.schedule(at: loop.now + delay) { [weak self] in
             guard let self, isCurrent(session) else { return }
-            send(content, session)
+            send(content, session: session)
         }
         session.heartbeat = .scheduled(timer, content)
     }
 
     /// Sends a heartbeat with at least `content`. If one is in flight, the next follows its response at once.
-    private func send(_ content: HeartbeatContent, _ session: Session) {
+    private func send(_ content: HeartbeatContent, session: Session) {
         let due: HeartbeatContent
         switch session.heartbeat {
         case .inFlight(let sent, let next):
@@ -75,27 +75,26 @@ final class ConsumerProtocolMembership: Membership {
             due = max(next, content)
         }
         session.heartbeat = .inFlight(due, next: nil)
-        let request = request(due, session)
-        // The response that was lost may have brought an assignment. The coordinator repeats it to a member that reports
-        // everything.
-        let repetition = { [weak self] in
+        let request = request(due, session: session)
+        // The lost response may have carried an assignment. A full heartbeat makes the coordinator resend it.
+        let retryRequest = { [weak self] in
             guard let self, isCurrent(session), case .inFlight(_, let next) = session.heartbeat else { return request }
             session.heartbeat = .inFlight(.full, next: next)
-            return self.request(.full, session)
+            return self.request(.full, session: session)
         }
         coordinator.send(
-            request, repetition: repetition, deadline: loop.now + settings.sessionTimeout, code: \.errorCode
+            request, retryRequest: retryRequest, deadline: loop.now + settings.sessionTimeout, code: \.errorCode
         ) { [weak self] result in
             guard let self, isCurrent(session) else { return }
             switch result {
-            case .success(let response): handleResponse(response, session)
-            case .failure(.timedOut): schedule(.full, in: .zero, session)
+            case .success(let response): handleResponse(response, session: session)
+            case .failure(.timedOut): schedule(.full, in: .zero, session: session)
             case .failure(let error): fail(error)
             }
         }
     }
 
-    private func request(_ content: HeartbeatContent, _ session: Session) -> ConsumerGroupHeartbeatRequest {
+    private func request(_ content: HeartbeatContent, session: Session) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
             $0.groupId = settings.group
             $0.memberId = identity.memberId
@@ -112,47 +111,48 @@ final class ConsumerProtocolMembership: Membership {
         }
     }
 
-    private func handleResponse(_ response: ConsumerGroupHeartbeatResponse, _ session: Session) {
+    private func handleResponse(_ response: ConsumerGroupHeartbeatResponse, session: Session) {
         switch response.errorCode {
         case .unknownMemberId, .fencedMemberEpoch: return rejoinWithoutPartitions()
         // The group was deleted or has become a classic group: a join creates it or converts it.
-        case .groupIdNotFound where identity.generation > ConsumerProtocolMembership.joinEpoch: return rejoinWithoutPartitions()
+        case .groupIdNotFound where identity.generation > ConsumerProtocolMembership.joinEpoch:
+            return rejoinWithoutPartitions()
         case let code where code.isError:
-            return fail(.refused(code, "group '\(settings.group)'", response.errorMessage))
+            return fail(.refused(code, subject: "group '\(settings.group)'", message: response.errorMessage))
         default: break
         }
         identity.memberId = response.memberId ?? identity.memberId
         identity.generation = response.memberEpoch
         interval = .milliseconds(Int64(max(response.heartbeatIntervalMs, 1)))
         if case .inFlight(_, let next?) = session.heartbeat {
-            schedule(next, in: .zero, session)
+            schedule(next, in: .zero, session: session)
         } else {
-            schedule(.keepAlive, in: interval, session)
+            schedule(.keepAlive, in: interval, session: session)
         }
         guard let assignment = response.assignment else { return reconcile(session) }
         session.assignmentCount += 1
-        resolve(assignment, session)
+        resolve(assignment, session: session)
     }
 
     // MARK: Assignment
 
-    /// Finds the names of the topics: the coordinator sends their ids. `known` is the number of names found before.
+    /// Resolves the assignment's topic IDs to names. `known` is the number of names resolved earlier.
     private func resolve(
-        _ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int? = nil, _ session: Session
+        _ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int? = nil, session: Session
     ) {
         let isNamed = assignment.topicPartitions.allSatisfy { client.metadata[$0.topicId] != nil }
-        guard !isNamed else { return setTarget(assignment, known: known, session) }
+        guard !isNamed else { return setTarget(assignment, known: known, session: session) }
         let number = session.assignmentCount
         let topics = settings.topicPattern == nil ? settings.topics : nil
         client.refreshMetadata(topics: topics, deadline: loop.now + interval) { [weak self] _ in
             guard let self, isCurrent(session), number == session.assignmentCount else { return }
-            setTarget(assignment, known: known, session)
+            setTarget(assignment, known: known, session: session)
         }
     }
 
-    /// Makes the partitions of all topics with a known name the target. The coordinator sends an assignment once, so the member
-    /// requests metadata until it knows the other names.
-    private func setTarget(_ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int?, _ session: Session) {
+    /// Makes the partitions of all topics with a known name the target. The coordinator sends an assignment once, so
+    /// the member requests metadata until it knows the other names.
+    private func setTarget(_ assignment: ConsumerGroupHeartbeatResponse.Assignment, known: Int?, session: Session) {
         let named = assignment.topicPartitions.compactMap { topic in
             client.metadata[topic.topicId].map { (name: $0.name, partitions: topic.partitions) }
         }
@@ -162,7 +162,7 @@ final class ConsumerProtocolMembership: Membership {
             let number = session.assignmentCount
             session.nameTimer = loop.schedule(at: loop.now + min(interval, .seconds(1))) { [weak self] in
                 guard let self, isCurrent(session), number == session.assignmentCount else { return }
-                resolve(assignment, known: named.count, session)
+                resolve(assignment, known: named.count, session: session)
             }
         }
         guard named.count != known else { return }
@@ -177,27 +177,29 @@ final class ConsumerProtocolMembership: Membership {
         let revoked = session.owned.filter { !kept.contains($0) }
         guard !revoked.isEmpty else {
             session.reconciliation = .complete
-            return assign(target, session)
+            return assign(target, session: session)
         }
         session.reconciliation = .revoking(target, next: nil)
         owner?.revoke(revoked, isLost: false) { [weak self] in
-            guard let self, isCurrent(session), case .revoking(let target, let next) = session.reconciliation else { return }
+            guard let self, isCurrent(session), case .revoking(let target, let next) = session.reconciliation else {
+                return
+            }
             if session.reportsPartitions {
                 session.reconciliation = .pending(next ?? target)
             } else {
                 session.reconciliation = next.map { .pending($0) } ?? .complete
-                assign(target, session)
+                assign(target, session: session)
             }
         }
     }
 
-    private func assign(_ target: [TopicPartition], _ session: Session) {
+    private func assign(_ target: [TopicPartition], session: Session) {
         let before = Set(session.owned)
         session.owned = target
         owner?.assign(target.filter { !before.contains($0) })
         // The owner may have ended the membership.
         guard isCurrent(session) else { return }
-        send(.ownedPartitions, session)
+        send(.ownedPartitions, session: session)
         reconcile(session)
     }
 
@@ -206,24 +208,24 @@ final class ConsumerProtocolMembership: Membership {
     /// Joins again without partitions: other members may own them already.
     private func rejoinWithoutPartitions() {
         guard case .active(let session) = state else { return }
-        end(session, .rejoining)
+        end(session, next: .rejoining)
         identity.generation = ConsumerProtocolMembership.joinEpoch
         owner?.revoke(session.owned, isLost: true) { [weak self] in
             guard let self, case .rejoining = state else { return }
             let session = Session()
             state = .active(session)
-            schedule(.full, in: .zero, session)
+            schedule(.full, in: .zero, session: session)
         }
     }
 
-    private func end(_ session: Session, _ next: State) {
+    private func end(_ session: Session, next: State) {
         if case .scheduled(let timer?, _) = session.heartbeat { loop.cancel(timer) }
         if let timer = session.nameTimer { loop.cancel(timer) }
         state = next
     }
 
     private func fail(_ error: ClientError) {
-        if case .active(let session) = state { end(session, .left) }
+        if case .active(let session) = state { end(session, next: .left) }
         state = .left
         owner?.membershipFailed(error)
     }
@@ -232,14 +234,14 @@ final class ConsumerProtocolMembership: Membership {
         if case .left = state { return }
         switch code {
         case .unknownMemberId: rejoinWithoutPartitions()
-        // Another consumer has taken the name of this static member. A join would take it back, and the two would alternate.
-        case .fencedInstanceId: fail(.refused(code, "group '\(settings.group)'", nil))
-        default: if case .active(let session) = state { send(.keepAlive, session) }
+        // Another consumer has taken this instance ID. Rejoining would make the two fence each other repeatedly.
+        case .fencedInstanceId: fail(.refused(code, subject: "group '\(settings.group)'", message: nil))
+        default: if case .active(let session) = state { send(.keepAlive, session: session) }
         }
     }
 
     func leave(deadline: Instant, completion: @escaping () -> Void) {
-        if case .active(let session) = state { end(session, .left) }
+        if case .active(let session) = state { end(session, next: .left) }
         state = .left
         let request = ConsumerGroupHeartbeatRequest {
             $0.groupId = settings.group

@@ -22,13 +22,14 @@ extension ConsumerProtocolMembership {
         case inFlight(HeartbeatContent, next: HeartbeatContent?)
     }
 
-    /// The way from the current assignment to the target assignment.
+    /// Progress from the current assignment to the target assignment.
     enum Reconciliation {
         /// The member owns the partitions of the last target.
         case complete
         /// The member has not begun to apply this target.
         case pending([TopicPartition])
-        /// The owner revokes partitions. Then the member applies the target, and after it `next`, which arrived meanwhile.
+        /// The owner revokes partitions. Then the member applies the target, and after it `next`, which arrived
+        /// meanwhile.
         case revoking([TopicPartition], next: [TopicPartition]?)
     }
 

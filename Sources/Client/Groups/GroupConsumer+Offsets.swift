@@ -1,4 +1,4 @@
-// Where a group's consumer begins to read, and what it commits.
+// Start offsets and offset commits for `GroupConsumer`.
 
 package import Basics
 import Environment
@@ -7,10 +7,10 @@ import WireProtocol
 extension GroupConsumer {
     private var requestTimeout: Duration { .seconds(30) }
 
-    // MARK: Where reading begins
+    // MARK: Start offsets
 
-    /// Begins to read newly assigned partitions at the committed offsets of the group. `OffsetReset` decides for the other
-    /// partitions.
+    /// Begins to read newly assigned partitions at the committed offsets of the group. `OffsetReset` decides for the
+    /// other partitions.
     func begin(_ partitions: [TopicPartition]) {
         guard !partitions.isEmpty else {
             onEvent?(.assigned([]))
@@ -22,12 +22,15 @@ extension GroupConsumer {
         fetchCommitted(partitions) { [weak self] result in
             guard let self, !isClosed, lossCount == self.lossCount else { return }
             switch result {
-            case .failure(.refused(let code, _)) where Self.fencing.contains(code): retryAfterFencing(partitions, code)
+            case .failure(.refused(let code, _)) where Self.fencingErrors.contains(code):
+                retryAfterFencing(partitions, code: code)
             case .failure(.timedOut): retryLater(partitions)
             case .failure(let error): fail(error)
             case .success(let committed):
                 var found: [TopicPartition: Offset] = [:]
-                for partition in partitions { found[partition] = owned[partition]?.start(committed: committed[partition]) }
+                for partition in partitions {
+                    found[partition] = owned[partition]?.start(committed: committed[partition])
+                }
                 let missing = partitions.filter { owned[$0] != nil && found[$0] == nil }
                 if missing.count < partitions.count { read(from: found) }
                 if !missing.isEmpty { beginReset(missing) }
@@ -57,12 +60,12 @@ extension GroupConsumer {
     }
 
     /// Errors with which the coordinator rejects the member id, the instance or the epoch of this member.
-    private static let fencing: Set<ErrorCode> = [
+    private static let fencingErrors: Set<ErrorCode> = [
         .unknownMemberId, .illegalGeneration, .staleMemberEpoch, .fencedInstanceId,
     ]
 
     /// Reports the error to the membership, and begins again with the partitions that the member still has then.
-    private func retryAfterFencing(_ partitions: [TopicPartition], _ code: ErrorCode) {
+    private func retryAfterFencing(_ partitions: [TopicPartition], code: ErrorCode) {
         membership.handleRejection(code)
         let lossCount = lossCount
         _ = loop.schedule(at: loop.now + .milliseconds(100)) { [weak self] in
@@ -77,20 +80,23 @@ extension GroupConsumer {
         for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
             // The partition may have been revoked since the request.
             guard let state = owned[partition], state.processed == nil, !state.isRevoking else { continue }
-            let offset = state.sought ?? offset
+            let offset = state.pendingSeek ?? offset
             owned[partition]?.begin(at: offset)
             // The owner has the partition already if the member only waited for the end of a transaction.
             if state.restart == nil { begun.append((partition, offset)) } else { hasContinued = true }
             consumer.assign(partition, from: offset)
-            if state.isPaused { consumer.setPaused(partition, true) }
+            if state.isPaused { consumer.setPaused(partition, isPaused: true) }
         }
         if !begun.isEmpty || !hasContinued { onEvent?(.assigned(begun)) }
     }
 
     /// Fetches the committed offsets. Partitions without one are left out of the result.
-    private func fetchCommitted(_ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>) {
+    private func fetchCommitted(
+        _ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>
+    ) {
         Admin(client, deadline: loop.now + requestTimeout).fetchOffsets(
-            coordinator, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil
+            coordinator, partitions: partitions, requireStable: true,
+            member: settings.groupProtocol == .consumer ? identity : nil
         ) { result in
             completion(
                 result.map { found in
@@ -99,7 +105,9 @@ extension GroupConsumer {
         }
     }
 
-    private func findReset(_ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>) {
+    private func findReset(
+        _ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>
+    ) {
         let spec: OffsetSpec
         switch settings.reset {
         case .earliest: spec = .start
@@ -107,11 +115,13 @@ extension GroupConsumer {
         case .none:
             return completion(
                 .failure(
-                    .invalid("group '\(settings.group)' has no committed offset of \(partitions[0]), and offset reset is 'none'"))
+                    .invalid(
+                        "group '\(settings.group)' has no committed offset of \(partitions[0]), and offset reset is 'none'"
+                    ))
             )
         }
         Admin(client, deadline: loop.now + requestTimeout).listOffsets(
-            partitions.map { ($0, spec) }, readsCommitted: settings.fetch.readsCommitted, waitsForUnknown: true
+            partitions.map { ($0, spec) }, readsCommitted: settings.fetch.readsCommitted, retriesUnknown: true
         ) { result in
             completion(
                 result.flatMap { found in
@@ -124,7 +134,9 @@ extension GroupConsumer {
     // MARK: Commits
 
     /// Commits the offsets of all processed records, or only those of the partitions in `only`.
-    package func commit(only: Set<TopicPartition>? = nil, deadline: Instant? = nil, completion: @escaping ResultHandler<Void>) {
+    package func commit(
+        only: Set<TopicPartition>? = nil, deadline: Instant? = nil, completion: @escaping ResultHandler<Void>
+    ) {
         commit(uncommitted(only: only), deadline: deadline, completion: completion)
     }
 
@@ -140,22 +152,25 @@ extension GroupConsumer {
         return offsets
     }
 
-    /// Makes the offsets of all processed records part of the transaction of `producer`. They stay uncommitted here: if the
-    /// transaction is aborted, the next one must have them again.
+    /// Makes the offsets of all processed records part of the transaction of `producer`. They stay uncommitted here: if
+    /// the transaction is aborted, the next one must have them again.
     package func commit(in producer: Producer, completion: @escaping ResultHandler<Void>) {
         let offsets = uncommitted()
         inTransaction.merge(offsets) { _, last in last }
         transactionalProducer = producer
         producer.addOffsets(
-            offsets, of: coordinator, member: identity, deadline: loop.now + settings.sessionTimeout, completion: completion)
+            offsets, of: coordinator, member: identity, deadline: loop.now + settings.sessionTimeout,
+            completion: completion)
     }
 
-    /// Handles the end of the transaction with offsets of this member. After an abort the member reads their records again. If a
-    /// commit has failed before the abort, it may have succeeded nevertheless, so the committed offsets of the group decide.
+    /// Handles the end of the transaction with offsets of this member. After an abort the member reads their records
+    /// again. If a commit has failed before the abort, it may have succeeded nevertheless, so the committed offsets of
+    /// the group decide.
     package func endTransaction(isCommitted: Bool) {
         let offsets = inTransaction
         let mayBeCommitted = transactionalProducer?.mayBeCommitted ?? false
-        (inTransaction, transactionalProducer) = ([:], nil)
+        inTransaction = [:]
+        transactionalProducer = nil
         guard isCommitted || !mayBeCommitted else { return awaitCommitted(offsets) }
         for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
             if isCommitted {
@@ -169,7 +184,8 @@ extension GroupConsumer {
 
     /// Reads the partitions of a transaction again when the group's committed offsets show whether it is committed.
     private func awaitCommitted(_ offsets: [TopicPartition: Offset]) {
-        let partitions = offsets.keys.filter { owned[$0].map { $0.processed != nil && !$0.isRevoking } ?? false }.sorted()
+        let partitions = offsets.keys.filter { owned[$0].map { $0.processed != nil && !$0.isRevoking } ?? false }
+            .sorted()
         for partition in partitions {
             consumer.unassign(partition)
             owned[partition]?.awaitCommitted(offsets[partition])
@@ -177,16 +193,19 @@ extension GroupConsumer {
         if !partitions.isEmpty { begin(partitions) }
     }
 
-    /// Commits `offsets`, each of them the offset of the next record to read. A commit is sent when the previous one has its
-    /// response. Otherwise the repetition of a lost commit could arrive after a later one and set the group's offset back.
-    package func commit(_ offsets: [TopicPartition: Offset], deadline: Instant? = nil, completion: @escaping ResultHandler<Void>) {
+    /// Commits `offsets`, each the offset of the next record to read. Commits are sent one at a time; otherwise a
+    /// retried commit could arrive after a later one and rewind the group's offset.
+    package func commit(
+        _ offsets: [TopicPartition: Offset], deadline: Instant? = nil, completion: @escaping ResultHandler<Void>
+    ) {
         guard !offsets.isEmpty else { return completion(.success(())) }
-        guard commits.count < GroupConsumer.commitsMax else { return completion(.failure(.bufferFull)) }
-        // The commit keeps the identity of the member that requested it: the coordinator rejects it if the member has rejoined
-        // since.
+        guard commits.count < GroupConsumer.maxCommits else { return completion(.failure(.bufferFull)) }
+        // The commit keeps the identity of the member that requested it: the coordinator rejects it if the member has
+        // rejoined since.
         commits.append(
             PendingCommit(
-                offsets: offsets, member: identity, lossCount: lossCount, deadline: deadline ?? loop.now + settings.sessionTimeout,
+                offsets: offsets, member: identity, lossCount: lossCount,
+                deadline: deadline ?? loop.now + settings.sessionTimeout,
                 completion: completion))
         sendCommit()
     }
@@ -195,14 +214,18 @@ extension GroupConsumer {
         guard !isCommitting, !commits.isEmpty else { return }
         isCommitting = true
         let next = commits.removeFirst()
-        let offsets = next.offsets.map { OffsetToCommit($0.key, $0.value) }.sorted { $0.partition < $1.partition }
-        // After a loss other members had the partitions. A static member may come back with the same epoch, so the epoch does not
-        // show it.
-        let isDue = { [self] in lossCount == next.lossCount }
-        Admin(client, deadline: next.deadline).commitOffsets(coordinator, offsets, member: next.member, while: isDue) {
+        let offsets = next.offsets.map { OffsetToCommit($0.key, offset: $0.value) }.sorted {
+            $0.partition < $1.partition
+        }
+        // Drop the commit if the partitions were lost meanwhile. The epoch cannot detect this, because a static member
+        // may rejoin with the same epoch.
+        let shouldSend = { [self] in lossCount == next.lossCount }
+        Admin(client, deadline: next.deadline).commitOffsets(
+            coordinator, offsets: offsets, member: next.member, while: shouldSend
+        ) {
             [self] result in
             isCommitting = false
-            let outcome = handleCommit(result, next)
+            let outcome = handleCommit(result, commit: next)
             next.completion(outcome)
             sendCommit()
             if !isCommitting { beginAwaitingPartitions() }
@@ -222,7 +245,7 @@ extension GroupConsumer {
     }
 
     private func handleCommit(
-        _ result: Result<[OffsetOutcome], ClientError>, _ commit: PendingCommit
+        _ result: Result<[OffsetOutcome], ClientError>, commit: PendingCommit
     ) -> Result<Void, ClientError> {
         switch result {
         case .failure(let error):
@@ -241,10 +264,10 @@ extension GroupConsumer {
             }
             if !stored.isEmpty { onEvent?(.committed(stored)) }
             guard let firstError else { return .success(()) }
-            let error = ClientError.refused(firstError, "commit of group '\(settings.group)'", nil)
+            let error = ClientError.refused(firstError, subject: "commit of group '\(settings.group)'", message: nil)
             onEvent?(.commitFailed(error))
             // An error for an earlier identity of the member does not concern the present one.
-            if Self.fencing.contains(firstError), commit.member == identity {
+            if Self.fencingErrors.contains(firstError), commit.member == identity {
                 membership.handleRejection(firstError)
             }
             return .failure(error)

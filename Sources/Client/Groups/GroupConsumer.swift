@@ -1,11 +1,12 @@
-// A consumer that shares topics with the other members of its group. The membership decides which partitions it reads, a
-// `Consumer` reads them, and the group's consumer commits the processed offsets.
+// A consumer that shares topics with the other members of its group. The membership decides which partitions it reads,
+// a `Consumer` reads them, and the group's consumer commits the processed offsets.
 //
-// Rule: an offset is committed only when all records below it are processed: when the reader has released their batches, or
-// reported them in `ReadingProgress`. Before the member revokes a partition, it waits for the readers' batches and commits. So
-// each record is processed at least once, and again only after a failure.
+// Rule: an offset is committed only when all records below it are processed: when the reader has released their
+// batches, or reported them in `ReadingProgress`. Before the member revokes a partition, it waits for the readers'
+// batches and commits. So each record is processed at least once, and again only after a failure.
 //
-// Owner: the client's event loop. Offsets are in `GroupConsumer+Offsets`, the state of each partition in `GroupConsumer+Owned`.
+// Owner: the client's event loop. Offsets are in `GroupConsumer+Offsets`, the state of each partition in
+// `GroupConsumer+Owned`.
 
 package import Basics
 import Environment
@@ -23,8 +24,8 @@ package final class GroupConsumer {
         case assigned([(partition: TopicPartition, offset: Offset)])
         /// The member revokes these partitions as soon as the owner has released their batches.
         case revoking([TopicPartition])
-        /// The member does not have these partitions any more. If they are lost, other members may read them already, and their
-        /// offsets cannot be committed.
+        /// The member does not have these partitions any more. If they are lost, other members may read them already,
+        /// and their offsets cannot be committed.
         case revoked([TopicPartition], isLost: Bool)
         case committed([TopicPartition: Offset])
         case commitFailed(ClientError)
@@ -43,7 +44,7 @@ package final class GroupConsumer {
     }
 
     /// Limit of commits that were not sent yet. Further commits fail.
-    static let commitsMax = 10_000
+    static let maxCommits = 10_000
 
     package let client: ClusterClient
     package let settings: GroupConsumerSettings
@@ -51,10 +52,10 @@ package final class GroupConsumer {
     let coordinator: CoordinatorClient
     let consumer: Consumer
     let membership: any Membership
-    var owned: [TopicPartition: Owned] = [:]
-    /// Partitions being revoked. Each entry has the completion for the time when readers hold no batch of them.
+    var owned: [TopicPartition: OwnedPartition] = [:]
+    /// Revocations in progress. Each completes when readers have released all batches of its partitions.
     private var revocations: [Revocation] = []
-    /// Offsets that count when a transaction is committed.
+    /// Offsets that take effect when the current transaction commits.
     var inTransaction: [TopicPartition: Offset] = [:]
     /// The producer of that transaction.
     var transactionalProducer: Producer?
@@ -73,25 +74,25 @@ package final class GroupConsumer {
         let isLast: Bool
         var done: (() -> Void)?
 
-        init(_ partitions: Set<TopicPartition>, isLast: Bool, _ done: @escaping () -> Void) {
+        init(_ partitions: Set<TopicPartition>, isLast: Bool, done: @escaping () -> Void) {
             self.partitions = partitions
             self.isLast = isLast
             self.done = done
         }
     }
 
-    package init(_ client: ClusterClient, _ settings: GroupConsumerSettings) {
+    package init(_ client: ClusterClient, settings: GroupConsumerSettings) {
         self.client = client
         self.settings = settings
         coordinator = CoordinatorClient(client, key: settings.group)
-        consumer = Consumer(client, settings.fetch)
+        consumer = Consumer(client, settings: settings.fetch)
         switch settings.groupProtocol {
         case .classic:
-            let classic = ClassicMembership(client, coordinator, settings)
+            let classic = ClassicMembership(client, coordinator: coordinator, settings: settings)
             membership = classic
             classic.owner = self
         case .consumer:
-            let member = ConsumerProtocolMembership(client, coordinator, settings)
+            let member = ConsumerProtocolMembership(client, coordinator: coordinator, settings: settings)
             membership = member
             member.owner = self
         }
@@ -121,7 +122,7 @@ package final class GroupConsumer {
     private func handleEvent(_ event: Consumer.Event) {
         switch event {
         case .records(var records):
-            owned[records.partition]?.hand(&records)
+            owned[records.partition]?.trackDelivery(&records)
             onEvent?(.records(records))
         case .end(let partition, let offset): onEvent?(.end(partition, offset))
         case .reset(let partition, _, let offset): owned[partition]?.reset(to: offset)
@@ -139,23 +140,24 @@ package final class GroupConsumer {
         finishRevocations()
     }
 
-    /// Returns whether the member has had the partition without interruption since it fetched the records of `progress`.
+    /// Returns whether the member has had the partition without interruption since it fetched the records of
+    /// `progress`.
     package func hasKept(_ partition: TopicPartition, since progress: ReadingProgress?) -> Bool {
         guard let progress else { return false }
         return owned[partition]?.ownership === progress.ownership
     }
 
     /// Pauses or resumes the fetching of a partition, which stays assigned.
-    package func setPaused(_ partition: TopicPartition, _ isPaused: Bool) {
+    package func setPaused(_ partition: TopicPartition, isPaused: Bool) {
         owned[partition]?.isPaused = isPaused
-        consumer.setPaused(partition, isPaused)
+        consumer.setPaused(partition, isPaused: isPaused)
     }
 
     /// Continues at another offset. The next commit stores it, even if no record was processed since.
     package func seek(_ partition: TopicPartition, to offset: Offset) {
         guard let state = owned[partition] else { return }
         guard state.processed != nil else {
-            owned[partition]?.sought = offset
+            owned[partition]?.pendingSeek = offset
             return
         }
         owned[partition]?.seek(to: offset)
@@ -170,7 +172,7 @@ package final class GroupConsumer {
         guard let interval = settings.commitInterval, !isClosed else { return }
         commitTimer = loop.schedule(at: loop.now + interval) { [weak self] in
             guard let self else { return }
-            // If a commit is in flight, the next period commits its successor.
+            // If a commit is in flight, wait for the next interval.
             if !isCommitting { commit { _ in } }
             scheduleCommit()
         }
@@ -178,7 +180,7 @@ package final class GroupConsumer {
 
     // MARK: Closing
 
-    /// Commits the processed offsets, unless only the owner commits, and leaves the group. No event follows.
+    /// Commits the processed offsets if auto-commit is enabled, then leaves the group. No further events are emitted.
     package func close(deadline: Instant, completion: @escaping () -> Void) {
         guard !isClosed else { return completion() }
         isClosed = true
@@ -207,8 +209,8 @@ package final class GroupConsumer {
 }
 
 extension GroupConsumer: MembershipOwner {
-    /// Time that a revocation waits for the readers. A classic member may send no heartbeats meanwhile, so its session must not
-    /// expire.
+    /// Time that a revocation waits for the readers. A classic member may send no heartbeats meanwhile, so its session
+    /// must not expire.
     private var revocationTimeout: Duration {
         let half = settings.rebalanceTimeout / 2
         return settings.groupProtocol == .classic ? min(half, settings.sessionTimeout / 2) : half
@@ -222,7 +224,10 @@ extension GroupConsumer: MembershipOwner {
             let finish = { [self] in
                 guard lossCount == self.lossCount else { return }
                 let revoked = partitions.filter { owned[$0] != nil }
-                for partition in revoked { (owned[partition], inTransaction[partition]) = (nil, nil) }
+                for partition in revoked {
+                    owned[partition] = nil
+                    inTransaction[partition] = nil
+                }
                 if !revoked.isEmpty { onEvent?(.revoked(revoked, isLost: false)) }
                 done()
             }
@@ -239,7 +244,7 @@ extension GroupConsumer: MembershipOwner {
             owned[partition]?.withdraw()
         }
         onEvent?(.revoking(partitions))
-        let entry = Revocation(Set(partitions), isLast: isLast, done)
+        let entry = Revocation(Set(partitions), isLast: isLast, done: done)
         revocations.append(entry)
         _ = loop.schedule(at: loop.now + revocationTimeout) { [weak self] in self?.finishRevocation(entry) }
         finishRevocations()
@@ -257,13 +262,16 @@ extension GroupConsumer: MembershipOwner {
             consumer.unassign(partition)
             owned[partition]?.withdraw()
         }
-        (owned, inTransaction) = ([:], [:])
+        owned = [:]
+        inTransaction = [:]
         if !lost.isEmpty { onEvent?(.revoked(lost, isLost: true)) }
         if let last { finishRevocation(last) } else { done() }
     }
 
     private func finishRevocations() {
-        for entry in revocations where entry.partitions.allSatisfy({ owned[$0]?.held ?? 0 == 0 }) { finishRevocation(entry) }
+        for entry in revocations where entry.partitions.allSatisfy({ owned[$0]?.unreleasedCount ?? 0 == 0 }) {
+            finishRevocation(entry)
+        }
     }
 
     private func finishRevocation(_ entry: Revocation) {
@@ -274,7 +282,7 @@ extension GroupConsumer: MembershipOwner {
     }
 
     func assign(_ partitions: [TopicPartition]) {
-        for partition in partitions { owned[partition] = Owned() }
+        for partition in partitions { owned[partition] = OwnedPartition() }
         begin(partitions)
     }
 

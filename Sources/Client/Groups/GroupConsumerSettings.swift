@@ -33,7 +33,7 @@ package struct GroupConsumerSettings: Sendable {
     package var heartbeatInterval = Duration.seconds(3)
     /// Time that a rebalance waits for this member.
     package var rebalanceTimeout = Duration.seconds(300)
-    /// If nil, only the owner commits.
+    /// The auto-commit interval. Nil disables auto-commit.
     package var commitInterval: Duration? = .seconds(5)
     package var reset = OffsetReset.latest
     package var fetch = ConsumerSettings()

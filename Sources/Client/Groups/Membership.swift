@@ -13,8 +13,8 @@ package struct MemberIdentity: Hashable, Sendable {
 
 /// The consumer that owns the membership. All calls are inside the client's event loop.
 protocol MembershipOwner: AnyObject {
-    /// Revokes `partitions`. `done` is called when they are not read any more and their offsets are committed. Lost partitions
-    /// may belong to other members already.
+    /// Revokes `partitions`. `done` is called when they are not read any more and their offsets are committed. Lost
+    /// partitions may belong to other members already.
     func revoke(_ partitions: [TopicPartition], isLost: Bool, done: @escaping () -> Void)
     /// Begins to read `partitions`, which were not assigned before.
     func assign(_ partitions: [TopicPartition])

@@ -1,7 +1,7 @@
 // The progress of the reader of a fetch response, record by record, without a message to the event loop for each.
 //
-// The reader records the offsets that it has processed, and the event loop reads them for commits. The loop withdraws records
-// when the partition is revoked or after a seek; the reader checks that before each record.
+// The reader records the offsets that it has processed, and the event loop reads them for commits. The loop withdraws
+// records when the partition is revoked or after a seek; the reader checks that before each record.
 
 package import Basics
 import Synchronization

@@ -5,24 +5,27 @@ import Bytes
 import Records
 
 extension ClosedBatch {
-    /// Returns batches of at most `bytesMax` bytes before compression, or of one record each. They divide the sequence numbers of
-    /// this batch, which the broker has not stored. Returns nil if the batch cannot be decoded.
-    func split(upTo bytesMax: Int, _ settings: ProducerSettings) -> [ClosedBatch]? {
-        guard let batch = RecordBatch(bytes), var reader = try? RecordReader(batch, expansionLimit: plainCount) else { return nil }
+    /// Returns batches of at most `maxBytes` bytes before compression, or of one record each. They divide the sequence
+    /// numbers of this batch, which the broker has not stored. Returns nil if the batch cannot be decoded.
+    func split(upTo maxBytes: Int, settings: ProducerSettings) -> [ClosedBatch]? {
+        guard let batch = RecordBatch(bytes), var reader = try? RecordReader(batch, expansionLimit: uncompressedBytes)
+        else { return nil }
         var parts: [ClosedBatch] = []
         func makeOpen() -> OpenBatch {
             OpenBatch(
-                openedAt: deadline, capacity: min(bytesMax, plainCount), isTransactional: settings.transactionalId != nil)
+                openedAt: deadline, capacity: min(maxBytes, uncompressedBytes),
+                isTransactional: settings.transactionalId != nil)
         }
         var open = makeOpen()
         var waiting = reports[...]
         var first: Int32 = 0
         func close() throws(CompressionError) {
-            let part = try ClosedBatch(open, number: number + Int(first), deadline: deadline, settings)
-            if let stampedFor {
+            let part = try ClosedBatch(open, number: number + Int(first), deadline: deadline, settings: settings)
+            if let sequenceGeneration {
                 part.stamp(
                     producerId: batch.header.producerId, epoch: batch.header.producerEpoch,
-                    sequence: BatchHeader.sequence(batch.header.baseSequence, advancedBy: first), generation: stampedFor)
+                    sequence: BatchHeader.sequence(batch.header.baseSequence, advancedBy: first),
+                    generation: sequenceGeneration)
             }
             parts.append(part)
             first += part.recordCount
@@ -30,13 +33,13 @@ extension ClosedBatch {
         do {
             while let record = try reader.next() {
                 let part = ProducerRecord(record, tag: tags.tag(at: first + open.recordCount))
-                let charge = part.charge
-                if open.recordCount > 0, open.builder.byteCount + charge > bytesMax {
+                let reservedBytes = part.reservedBytes
+                if open.recordCount > 0, open.builder.byteCount + reservedBytes > maxBytes {
                     try close()
                     open = makeOpen()
                 }
                 let report = waiting.first?.index == first + open.recordCount ? waiting.removeFirst().handler : nil
-                open.append(part, charge: charge, now: record.timestamp, report)
+                open.append(part, reservedBytes: reservedBytes, now: record.timestamp, report: report)
             }
             try close()
         } catch {
@@ -66,7 +69,8 @@ struct RecordTags {
     }
 
     func tag(at index: Int32) -> Int? {
-        var (low, high) = (0, runs.count)
+        var low = 0
+        var high = runs.count
         while low < high {
             let middle = (low + high) / 2
             if runs[middle].index <= index { low = middle + 1 } else { high = middle }

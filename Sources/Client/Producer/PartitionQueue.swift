@@ -1,5 +1,5 @@
-// The records of one partition that a producer has not delivered: an open batch, which takes records, the closed batches in
-// order, and the number of batches in flight.
+// The records of one partition that a producer has not delivered: an open batch, which takes records, the closed
+// batches in order, and the number of batches in flight.
 
 import Basics
 import Bytes
@@ -11,24 +11,24 @@ final class ClosedBatch {
     let bytes: ByteSlice
     let recordCount: Int32
     /// Size before compression, with the header.
-    let plainCount: Int
+    let uncompressedBytes: Int
     /// Bytes that the batch takes from the producer's memory.
-    let charge: Int
+    let reservedBytes: Int
     let reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)]
     let tags: RecordTags
     /// The index of the first record among all records of the partition.
     let number: Int
     let deadline: Instant
     var attempts = 0
-    /// The identity generation of its sequence number. Nil before the first sending.
-    var stampedFor: Int?
+    /// The `ProducerIdentity` generation in which the sequence number was assigned. Nil before the first send.
+    var sequenceGeneration: Int?
 
     /// Closes `open`.
-    init(_ open: OpenBatch, number: Int, deadline: Instant, _ settings: ProducerSettings) throws(CompressionError) {
-        plainCount = open.builder.byteCount
+    init(_ open: OpenBatch, number: Int, deadline: Instant, settings: ProducerSettings) throws(CompressionError) {
+        uncompressedBytes = open.builder.byteCount
         bytes = try open.finish(settings)
         recordCount = open.recordCount
-        charge = open.charge
+        reservedBytes = open.reservedBytes
         reports = open.reports
         tags = open.tags
         self.number = number
@@ -41,7 +41,7 @@ final class ClosedBatch {
         bytes.patch(epoch, at: 51)
         bytes.patch(sequence, at: 53)
         bytes.patch(bytes.dropFirst(21).crc32c(), at: 17)
-        stampedFor = generation
+        sequenceGeneration = generation
     }
 }
 
@@ -49,7 +49,7 @@ final class ClosedBatch {
 final class OpenBatch {
     var builder: RecordBatchBuilder
     let openedAt: Instant
-    private(set) var charge = 0
+    private(set) var reservedBytes = 0
     private(set) var recordCount: Int32 = 0
     private(set) var reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)] = []
     private(set) var tags = RecordTags()
@@ -60,13 +60,13 @@ final class OpenBatch {
         builder.isTransactional = isTransactional
     }
 
-    func append(_ record: ProducerRecord, charge: Int, now: Timestamp, _ report: DeliveryHandler?) {
+    func append(_ record: ProducerRecord, reservedBytes: Int, now: Timestamp, report: DeliveryHandler?) {
         let timestamp = record.timestamp ?? now
         builder.append(timestamp: timestamp, key: record.key, value: record.value, headers: record.headers)
         if let report { reports.append((recordCount, timestamp, report)) }
         if let tag = record.tag { tags.append(tag, at: recordCount) }
         recordCount += 1
-        self.charge += charge
+        self.reservedBytes += reservedBytes
     }
 
     /// Returns the encoded batch. The open batch is unusable afterwards.
@@ -84,17 +84,19 @@ final class PartitionQueue {
     /// Sorted by `number`.
     private(set) var closed: [ClosedBatch] = []
     var inFlight = 0
-    /// Whether `Producer.active` has the queue. It has it once: a request with a partition twice gets one result for both batches.
+    /// Whether the queue is in `Producer.active`. It must appear only once: a request that lists a partition twice gets
+    /// one result for both batches.
     var isListed = false
     var retryAt = Instant(nanoseconds: .min)
     var backoffFailures = 0
     /// The reason why the last batch was not stored.
     var lastFailure: AttemptError?
-    /// The last response, if it has an error with a text for people and no other attempt has followed. Then time is not what lacks.
-    var explanation: ClientError?
+    /// The error from the latest attempt, if the broker included a message. Reported instead of a timeout when the
+    /// batch expires.
+    var lastBrokerError: ClientError?
     var nextSequence: Int32 = 0
     private var nextNumber = 0
-    /// The first batch of a generation that the broker rejected finally at its first attempt.
+    /// The first batch of a generation that the broker rejected permanently on its first attempt.
     private var gap: (number: Int, generation: Int)?
     /// The generation of the last stored batch. The leader knows the producer by that batch.
     private var knownGeneration: Int?
@@ -104,7 +106,7 @@ final class PartitionQueue {
     var isIdle: Bool { open == nil && closed.isEmpty && inFlight == 0 }
 
     /// Whether some batches have sequence numbers but no final response.
-    var hasNumbered: Bool { inFlight > 0 || closed.contains { $0.stampedFor != nil } }
+    var hasSequencedBatches: Bool { inFlight > 0 || closed.contains { $0.sequenceGeneration != nil } }
 
     /// Reserves indices for `count` records and returns the first one.
     func reserveNumbers(_ count: Int32) -> Int {
@@ -116,34 +118,36 @@ final class PartitionQueue {
 
     func takeFirst() -> ClosedBatch { closed.removeFirst() }
 
-    func recordStored(_ batch: ClosedBatch) { knownGeneration = batch.stampedFor }
+    func recordStored(_ batch: ClosedBatch) { knownGeneration = batch.sequenceGeneration }
 
     /// Whether the broker has stored a batch of this generation. Then it checks the sequence numbers of later batches.
     func isKnown(_ generation: Int) -> Bool { knownGeneration == generation }
 
-    /// Whether an earlier part of a split batch has a sequence number but was not sent yet. The broker can store `batch` only
-    /// after it.
+    /// Whether an earlier part of a split batch has a sequence number but was not sent yet. The broker can store
+    /// `batch` only after it.
     func isBehindUnsent(_ batch: ClosedBatch) -> Bool {
-        closed.contains { $0.number < batch.number && $0.attempts == 0 && $0.stampedFor == batch.stampedFor }
+        closed.contains {
+            $0.number < batch.number && $0.attempts == 0 && $0.sequenceGeneration == batch.sequenceGeneration
+        }
     }
 
-    /// Records that the broker rejected a batch finally at its first attempt. Later batches with sequence numbers were not stored
-    /// either, and lose their numbers. A broker that does not know the producer accepts any number (KIP-360), so there they may
-    /// be stored.
+    /// Records that the broker permanently rejected a batch on its first attempt. Later sequenced batches cannot have
+    /// been stored either, so their sequence numbers are cleared. This does not apply if the broker does not know the
+    /// producer yet, because it then accepts any sequence number (KIP-360).
     func recordGap(at batch: ClosedBatch) {
-        guard let generation = batch.stampedFor, generation == knownGeneration else { return }
+        guard let generation = batch.sequenceGeneration, generation == knownGeneration else { return }
         if gap?.generation != generation || batch.number < gap?.number ?? .max { gap = (batch.number, generation) }
-        for waiting in closed where isBehindGap(waiting) { waiting.stampedFor = nil }
+        for waiting in closed where isBehindGap(waiting) { waiting.sequenceGeneration = nil }
     }
 
     private func isBehindGap(_ batch: ClosedBatch) -> Bool {
         guard let gap else { return false }
-        return batch.stampedFor == gap.generation && batch.number > gap.number
+        return batch.sequenceGeneration == gap.generation && batch.number > gap.number
     }
 
     /// Inserts a batch that must be sent again at its place in the order.
-    func putBack(_ batch: ClosedBatch) {
-        if isBehindGap(batch) { batch.stampedFor = nil }
+    func requeue(_ batch: ClosedBatch) {
+        if isBehindGap(batch) { batch.sequenceGeneration = nil }
         let index = closed.firstIndex { $0.number > batch.number } ?? closed.endIndex
         closed.insert(batch, at: index)
     }

@@ -1,5 +1,5 @@
-// The partition of each record. A key determines it as in Kafka's Java client. Records without a key go to one partition until a
-// batch is full (KIP-480), so that few records still make full batches.
+// The partition of each record. A key determines it as in Kafka's Java client. Records without a key go to one
+// partition until a batch is full (KIP-480), so that few records still make full batches.
 
 package import Bytes
 
@@ -43,7 +43,7 @@ struct StickyPartition {
     private(set) var current: Int32?
 
     /// Returns the current partition, or a new one from `candidates`.
-    mutating func choose(_ candidates: [Int32], _ random: inout some RandomNumberGenerator) -> Int32 {
+    mutating func choose(_ candidates: [Int32], random: inout some RandomNumberGenerator) -> Int32 {
         if let current, candidates.contains(current) { return current }
         let chosen = candidates.randomElement(using: &random) ?? 0
         current = chosen
@@ -51,7 +51,7 @@ struct StickyPartition {
     }
 
     /// Changes to another partition, if there is one.
-    mutating func move(_ candidates: [Int32], _ random: inout some RandomNumberGenerator) {
+    mutating func move(_ candidates: [Int32], random: inout some RandomNumberGenerator) {
         let others = candidates.filter { $0 != current }
         current = others.randomElement(using: &random) ?? current
     }

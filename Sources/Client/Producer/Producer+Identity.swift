@@ -1,23 +1,24 @@
 // The producer id and the sequence numbers (KIP-98), by which the broker stores a repeated batch only once.
 //
-// A batch gets its sequence number at its first sending. If the producer drops a batch after that, the numbers have a gap, and
-// the broker rejects later batches. Then the producer needs a new id with new numbers. But after a lost response, other batches
-// may be stored already, and under a new id the broker would store them again. So these batches keep their numbers until each has
-// a final response or has expired. Until then the producer sends no new batches.
+// A batch gets its sequence number at its first sending. If the producer drops a batch after that, the numbers have a
+// gap, and the broker rejects later batches. Then the producer needs a new id with new numbers. But after a lost
+// response, other batches may be stored already, and under a new id the broker would store them again. So these batches
+// keep their numbers until each has a final response or has expired. Until then the producer sends no new batches.
 
 import Basics
 import Channel
 import Environment
 import WireProtocol
 
-/// The identity of a producer towards the brokers.
+/// The producer ID and epoch, and whether they are usable.
 struct ProducerIdentity {
     enum State {
         /// The producer has no id.
         case missing
         case requested
         case valid(producerId: Int64, epoch: Int16)
-        /// The sequence numbers have a gap. Batches with numbers are still sent with the old id; then the producer needs a new one.
+        /// The sequence numbers have a gap. Batches with numbers are still sent with the old id; then the producer
+        /// needs a new one.
         case broken(producerId: Int64, epoch: Int16)
         /// The brokers provide no id, and the settings do not require one.
         case unavailable
@@ -60,11 +61,13 @@ extension Producer {
     /// Returns whether batches may be sent. Requests a producer id if one is needed.
     func hasProducerId() -> Bool {
         guard needsProducerId else { return true }
-        // The end of the transaction brings the identity of the next one.
+        // The EndTxn response supplies the ID and epoch for the next transaction.
         if let transaction { return hasIdentity(transaction) }
-        if identity.isBroken, !active.contains(where: \.hasNumbered) { identity.state = .missing }
+        if identity.isBroken, !active.contains(where: \.hasSequencedBatches) { identity.state = .missing }
         if identity.current != nil { return true }
-        if case .missing = identity.state, active.contains(where: { $0.open != nil || !$0.closed.isEmpty }) { requestProducerId() }
+        if case .missing = identity.state, active.contains(where: { $0.open != nil || !$0.closed.isEmpty }) {
+            requestProducerId()
+        }
         return false
     }
 
@@ -83,9 +86,9 @@ extension Producer {
             // During an outage the producer keeps asking. The records expire by their own deadlines.
             case .failure(.timedOut): return retryProducerId()
             case .success(let response):
-                let isFinal = settings.idempotence == .required || Producer.finalErrors.contains(response.errorCode)
+                let isFinal = settings.idempotence == .required || Producer.fatalErrors.contains(response.errorCode)
                 guard isFinal else { return retryProducerId() }
-                continueWithoutId(.refused(response.errorCode, "producer id", nil))
+                continueWithoutId(.refused(response.errorCode, subject: "producer id", message: nil))
             case .failure(let error): continueWithoutId(error)
             }
             scheduleDrain()
@@ -98,8 +101,8 @@ extension Producer {
         for topic in topics.values { for queue in topic.queues { queue.nextSequence = 0 } }
     }
 
-    /// Error codes after which the client cannot get a producer id by a retry.
-    private static let finalErrors: Set<ErrorCode> = [
+    /// Errors after which retrying cannot obtain a producer ID.
+    private static let fatalErrors: Set<ErrorCode> = [
         .unsupportedVersion, .invalidRequest, .clusterAuthorizationFailed, .transactionalIdAuthorizationFailed,
     ]
 
@@ -114,16 +117,18 @@ extension Producer {
         for queue in active {
             close(queue)
             while !queue.closed.isEmpty {
-                fail(queue.takeFirst(), queue, error)
+                fail(queue.takeFirst(), queue: queue, error: error)
             }
         }
     }
 
     /// Writes a sequence number into a batch, unless it has one of the current identity.
-    func stamp(_ batch: ClosedBatch, _ queue: PartitionQueue) {
-        guard let current = identity.current, batch.stampedFor != identity.generation else { return }
+    func stamp(_ batch: ClosedBatch, queue: PartitionQueue) {
+        guard let current = identity.current, batch.sequenceGeneration != identity.generation else { return }
         batch.stamp(
-            producerId: current.producerId, epoch: current.epoch, sequence: queue.nextSequence, generation: identity.generation)
-        queue.nextSequence = Int32(truncatingIfNeeded: (Int64(queue.nextSequence) + Int64(batch.recordCount)) & 0x7fff_ffff)
+            producerId: current.producerId, epoch: current.epoch, sequence: queue.nextSequence,
+            generation: identity.generation)
+        queue.nextSequence = Int32(
+            truncatingIfNeeded: (Int64(queue.nextSequence) + Int64(batch.recordCount)) & 0x7fff_ffff)
     }
 }

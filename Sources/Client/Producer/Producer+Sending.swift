@@ -1,9 +1,9 @@
 // Produce requests and their responses. A request has at most one batch of each partition.
 //
-// Order: the batches of a partition are sent in the order of their numbers, and repeated batches go first. With a producer id
-// several batches may be in flight: the broker rejects those that arrive too early, so the log has the order of `send`. A broker
-// that does not know the producer accepts any first number (KIP-360), so the first batch is sent alone. Without a producer id, a
-// partition that has failed sends one batch at a time until one succeeds.
+// Order: the batches of a partition are sent in the order of their numbers, and repeated batches go first. With a
+// producer id several batches may be in flight: the broker rejects those that arrive too early, so the log has the
+// order of `send`. A broker that does not know the producer accepts any first number (KIP-360), so the first batch is
+// sent alone. Without a producer id, a partition that has failed sends one batch at a time until one succeeds.
 
 import Basics
 import Bytes
@@ -32,18 +32,19 @@ extension Producer {
         guard hasProducerId() else { return active.isEmpty ? () : timer.set(now + .milliseconds(500)) }
         var requests: [(node: NodeId, batches: [(PartitionQueue, ClosedBatch)], bytes: Int)] = []
         for queue in active {
-            closeIfDue(queue, now, &wakeAt)
+            closeIfDue(queue, now: now, wakeAt: &wakeAt)
             splitKnownAsTooLarge(queue)
             guard let first = queue.closed.first else { continue }
             wakeAt = min(wakeAt, first.deadline)
-            if identity.isBroken, first.stampedFor == nil { continue }
-            guard maySend(queue, now, &wakeAt), let leader = leader(of: queue, now, &wakeAt) else { continue }
+            if identity.isBroken, first.sequenceGeneration == nil { continue }
+            guard maySend(queue, now: now, wakeAt: &wakeAt), let leader = leader(of: queue, now: now, wakeAt: &wakeAt)
+            else { continue }
             let index = requests.firstIndex { $0.node == leader }
             if let index {
                 guard requests[index].bytes + first.bytes.count <= settings.requestBytes else { continue }
                 requests[index].batches.append((queue, queue.takeFirst()))
                 requests[index].bytes += first.bytes.count
-            } else if inFlight[leader, default: 0] < settings.inFlightMax {
+            } else if inFlight[leader, default: 0] < settings.maxInFlight {
                 requests.append((leader, [(queue, queue.takeFirst())], first.bytes.count))
             }
         }
@@ -52,7 +53,7 @@ extension Producer {
         timer.set(wakeAt)
     }
 
-    private func closeIfDue(_ queue: PartitionQueue, _ now: Instant, _ wakeAt: inout Instant) {
+    private func closeIfDue(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) {
         guard let open = queue.open else { return }
         let due = open.openedAt + settings.linger
         if isFlushing || open.builder.byteCount >= batchBytes(of: queue) || (due <= now && queue.closed.isEmpty) {
@@ -62,7 +63,7 @@ extension Producer {
         }
     }
 
-    private func maySend(_ queue: PartitionQueue, _ now: Instant, _ wakeAt: inout Instant) -> Bool {
+    private func maySend(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> Bool {
         if queue.retryAt > now {
             wakeAt = min(wakeAt, queue.retryAt)
             return false
@@ -71,7 +72,7 @@ extension Producer {
             || (queue.backoffFailures == 0 && (identity.current == nil || queue.isKnown(identity.generation)))
     }
 
-    private func leader(of queue: PartitionQueue, _ now: Instant, _ wakeAt: inout Instant) -> NodeId? {
+    private func leader(of queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> NodeId? {
         if let leader = client.metadata.leader(of: queue.partition), client.metadata.broker(leader) != nil {
             return leader
         }
@@ -88,12 +89,12 @@ extension Producer {
         refresh(topic.name) { topic.isRefreshing = false }
     }
 
-    private func refresh(_ topic: String, _ done: @escaping () -> Void = {}) {
+    private func refresh(_ topic: String, done: @escaping () -> Void = {}) {
         client.refreshMetadata(topics: [topic], deadline: loop.now + .seconds(30)) { [self] result in
             if case .success(let metadata) = result, let info = metadata[topic], !info.error.isError,
                 let known = topics[topic]
             {
-                updateTopic(known, info)
+                updateTopic(known, info: info)
             }
             done()
             scheduleDrain()
@@ -104,8 +105,11 @@ extension Producer {
         for queue in active {
             if let open = queue.open, open.openedAt + settings.deliveryTimeout <= now { close(queue) }
             for batch in queue.removeOverdue(at: now) {
-                if batch.stampedFor != nil { identity.recordGap() }
-                fail(batch, queue, queue.explanation ?? .timedOut("delivery to \(queue.partition)", last: queue.lastFailure))
+                if batch.sequenceGeneration != nil { identity.recordGap() }
+                fail(
+                    batch, queue: queue,
+                    error: queue.lastBrokerError ?? .timedOut("delivery to \(queue.partition)", last: queue.lastFailure)
+                )
             }
         }
     }
@@ -116,10 +120,12 @@ extension Producer {
         for (queue, batch) in batches {
             queue.inFlight += 1
             batch.attempts += 1
-            stamp(batch, queue)
+            stamp(batch, queue: queue)
         }
         guard let channel = client.channel(to: node) else {
-            for (queue, batch) in batches { requeue(batch, queue, .other("broker \(node) cannot be reached now")) }
+            for (queue, batch) in batches {
+                requeue(batch, queue: queue, reason: .other("broker \(node) cannot be reached now"))
+            }
             return
         }
         inFlight[node, default: 0] += 1
@@ -129,7 +135,11 @@ extension Producer {
             return channel.sendWithoutResponse(request, timeout: timeout) { [self] error in
                 inFlight[node, default: 1] -= 1
                 for (queue, batch) in batches {
-                    if let error { handleFailure(batch, queue, error) } else { complete(batch, queue, .none, .none) }
+                    if let error {
+                        handleFailure(batch, queue: queue, error: error)
+                    } else {
+                        complete(batch, queue: queue, base: .none, appended: .none)
+                    }
                 }
                 scheduleDrain()
             }
@@ -137,8 +147,8 @@ extension Producer {
         channel.send(request, timeout: timeout) { [self] result in
             inFlight[node, default: 1] -= 1
             switch result {
-            case .failure(let error): for (queue, batch) in batches { handleFailure(batch, queue, error) }
-            case .success(let response): handleResponse(response, batches)
+            case .failure(let error): for (queue, batch) in batches { handleFailure(batch, queue: queue, error: error) }
+            case .success(let response): handleResponse(response, batches: batches)
             }
             scheduleDrain()
         }
@@ -165,7 +175,7 @@ extension Producer {
         }
     }
 
-    private func handleResponse(_ response: ProduceResponse, _ batches: [(PartitionQueue, ClosedBatch)]) {
+    private func handleResponse(_ response: ProduceResponse, batches: [(PartitionQueue, ClosedBatch)]) {
         var items: [TopicPartition: ProduceResponse.PartitionProduceResponse] = [:]
         for topic in response.responses {
             let name = topic.name.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.name
@@ -173,80 +183,87 @@ extension Producer {
         }
         for (queue, batch) in batches {
             guard let item = items[queue.partition] else {
-                requeue(batch, queue, .other("the broker's response lacks \(queue.partition)"))
+                requeue(batch, queue: queue, reason: .other("the broker's response lacks \(queue.partition)"))
                 continue
             }
-            handlePartitionResponse(item, batch, queue, LeaderHint(item.currentLeader, response.nodeEndpoints))
+            handlePartitionResponse(
+                item, batch: batch, queue: queue,
+                hint: LeaderHint(item.currentLeader, endpoints: response.nodeEndpoints))
         }
     }
 
     private func handlePartitionResponse(
-        _ item: ProduceResponse.PartitionProduceResponse, _ batch: ClosedBatch, _ queue: PartitionQueue, _ hint: LeaderHint
+        _ item: ProduceResponse.PartitionProduceResponse, batch: ClosedBatch, queue: PartitionQueue, hint: LeaderHint
     ) {
         let code = item.errorCode
         if !code.isError || code == .duplicateSequenceNumber {
-            return complete(batch, queue, Offset(item.baseOffset), Timestamp(milliseconds: item.logAppendTimeMs))
+            return complete(
+                batch, queue: queue, base: Offset(item.baseOffset),
+                appended: Timestamp(milliseconds: item.logAppendTimeMs))
         }
         let waitsForEarlier =
-            code == .outOfOrderSequenceNumber && batch.stampedFor != nil
+            code == .outOfOrderSequenceNumber && batch.sequenceGeneration != nil
             && (queue.backoffFailures > 0 || identity.isBroken)
         if code == .messageTooLarge || code == .recordListTooLarge {
-            guard batch.recordCount == 1 else { return split(batch, queue) }
+            guard batch.recordCount == 1 else { return split(batch, queue: queue) }
         }
         if code == .outOfOrderSequenceNumber, batch.attempts == 1, queue.isBehindUnsent(batch) {
-            // The batch was sent together with a batch that was too large. The broker has not stored it; it follows the parts of
-            // the other.
+            // The batch was sent together with a batch that was too large. The broker has not stored it; it follows the
+            // parts of the other.
             batch.attempts = 0
             queue.inFlight -= 1
-            return queue.putBack(batch)
+            return queue.requeue(batch)
         }
         if code.isRetriable || code == .unknownTopicId || waitsForEarlier {
-            let isUpdated = client.metadata.learn(hint, of: queue.partition)
+            let isUpdated = client.metadata.applyLeaderHint(hint, of: queue.partition)
             if !isUpdated, code.refreshesMetadata || code == .unknownTopicId { refresh(queue.partition.topic) }
-            requeue(batch, queue, .other("\(code)"))
-            queue.explanation = item.errorMessage.map { .refused(code, "\(queue.partition)", $0) }
+            requeue(batch, queue: queue, reason: .other("\(code)"))
+            queue.lastBrokerError = item.errorMessage.map { .refused(code, subject: "\(queue.partition)", message: $0) }
             if isUpdated { queue.retryAt = loop.now }
             return
         }
         queue.inFlight -= 1
-        if batch.stampedFor != nil {
+        if batch.sequenceGeneration != nil {
             // Earlier batches of this partition may be stored: they keep their numbers until their responses arrive.
             identity.recordGap()
             if code != .outOfOrderSequenceNumber, batch.attempts == 1 { queue.recordGap(at: batch) }
         }
-        if code == .messageTooLarge { return failTooLarge(batch, queue) }
+        if code == .messageTooLarge { return failTooLarge(batch, queue: queue) }
         let detail = item.recordErrors.first?.batchIndexErrorMessage
-        fail(batch, queue, .refused(code, "\(queue.partition)", detail ?? item.errorMessage))
+        fail(
+            batch, queue: queue,
+            error: .refused(code, subject: "\(queue.partition)", message: detail ?? item.errorMessage))
     }
 
-    private func handleFailure(_ batch: ClosedBatch, _ queue: PartitionQueue, _ error: ChannelError) {
+    private func handleFailure(_ batch: ClosedBatch, queue: PartitionQueue, error: ChannelError) {
         guard error.isRetriable else {
             queue.inFlight -= 1
-            if batch.stampedFor != nil { identity.recordGap() }
-            return fail(batch, queue, .channel(error))
+            if batch.sequenceGeneration != nil { identity.recordGap() }
+            return fail(batch, queue: queue, error: .channel(error))
         }
         refresh(queue.partition.topic)
-        requeue(batch, queue, .channel(error))
+        requeue(batch, queue: queue, reason: .channel(error))
     }
 
     /// Queues a batch for a retry after a backoff, until its deadline.
-    private func requeue(_ batch: ClosedBatch, _ queue: PartitionQueue, _ reason: AttemptError) {
+    private func requeue(_ batch: ClosedBatch, queue: PartitionQueue, reason: AttemptError) {
         queue.inFlight -= 1
-        (queue.lastFailure, queue.explanation) = (reason, nil)
+        queue.lastFailure = reason
+        queue.lastBrokerError = nil
         var backoff = Backoff(from: .milliseconds(50), to: .seconds(1))
         for _ in 0..<min(queue.backoffFailures, 10) { _ = backoff.next(&random) }
         queue.backoffFailures += 1
         queue.retryAt = loop.now + backoff.next(&random)
-        queue.putBack(batch)
+        queue.requeue(batch)
         scheduleDrain()
     }
 
-    private func complete(_ batch: ClosedBatch, _ queue: PartitionQueue, _ base: Offset, _ appended: Timestamp) {
+    private func complete(_ batch: ClosedBatch, queue: PartitionQueue, base: Offset, appended: Timestamp) {
         queue.inFlight -= 1
         queue.backoffFailures = 0
-        queue.explanation = nil
+        queue.lastBrokerError = nil
         queue.recordStored(batch)
-        releaseMemory(batch.charge) {
+        releaseMemory(batch.reservedBytes) {
             for report in batch.reports {
                 let (offset, overflows) = base.rawValue.addingReportingOverflow(Int64(report.index))
                 let time = appended == .none ? report.timestamp : appended
@@ -260,8 +277,8 @@ extension Producer {
         }
     }
 
-    func fail(_ batch: ClosedBatch, _ queue: PartitionQueue, _ error: ClientError) {
-        report(error, of: queue.partition, batch.recordCount, batch.reports, batch.tags)
-        releaseMemory(batch.charge) {}
+    func fail(_ batch: ClosedBatch, queue: PartitionQueue, error: ClientError) {
+        report(error, of: queue.partition, count: batch.recordCount, reports: batch.reports, tags: batch.tags)
+        releaseMemory(batch.reservedBytes) {}
     }
 }

@@ -1,7 +1,8 @@
-// Transactions of a producer, in the protocol of KIP-890. The first record or offset begins a transaction, and the brokers add
-// its partitions. Its end brings the producer epoch of the next one, so that a late record cannot become part of that.
+// Producer transactions, using the KIP-890 protocol. The first record or offset implicitly begins a transaction, and
+// the brokers add its partitions. EndTxn returns the epoch for the next transaction, so a late record cannot become
+// part of it.
 //
-// After a failure in a transaction the producer sends nothing again under another identity: the transaction can only be aborted.
+// After a failure, the producer never resends under a new ID or epoch: the transaction can only be aborted.
 
 package import Basics
 import Environment
@@ -11,11 +12,12 @@ import WireProtocol
 final class ProducerTransaction {
     /// Sends requests to the coordinator of the transactional id.
     let coordinator: CoordinatorClient
-    /// Whether the coordinator may know the transaction, so that it needs an end.
+    /// Whether the coordinator may know of the transaction, so that EndTxn is required.
     private(set) var isOpen = false
-    /// Whether the producer has requested a commit and learned of no success. False again when the next transaction opens.
+    /// Whether the producer has requested a commit and learned of no success. False again when the next transaction
+    /// opens.
     var mayBeCommitted = false
-    /// Whether its end is in flight. New records wait for the next transaction.
+    /// Whether EndTxn is in flight. New records wait for the next transaction.
     var isEnding = false
     var isAborting = false
     /// The first failure. After it the transaction can only be aborted.
@@ -23,7 +25,7 @@ final class ProducerTransaction {
     /// Whether another producer has the same id now, so that the brokers reject all requests of this one.
     private(set) var isFenced = false
 
-    init(_ client: ClusterClient, _ id: String) { coordinator = CoordinatorClient(client, key: id, .transactions) }
+    init(_ client: ClusterClient, id: String) { coordinator = CoordinatorClient(client, key: id, kind: .transactions) }
 
     /// Whether undelivered records are dropped, since the transaction cannot be committed.
     var dropsRecords: Bool { isAborting || error != nil }
@@ -35,16 +37,23 @@ final class ProducerTransaction {
 
     func open() {
         guard !isOpen else { return }
-        (isOpen, mayBeCommitted) = (true, false)
+        isOpen = true
+        mayBeCommitted = false
     }
 
-    func begin() { (isOpen, isEnding, isAborting, error) = (false, false, false, nil) }
+    func begin() {
+        isOpen = false
+        isEnding = false
+        isAborting = false
+        error = nil
+    }
 
     private static let fencing: Set<ErrorCode> = [.invalidProducerEpoch, .producerFenced, .invalidProducerIdMapping]
 }
 
 extension Producer {
-    private static let fenced = ClientError.refused(.producerFenced, "another producer has the same transactional id now")
+    private static let fenced = ClientError.refused(
+        .producerFenced, "another producer has the same transactional id now")
 
     // MARK: Identity
 
@@ -58,7 +67,7 @@ extension Producer {
             $0.transactionTimeoutMs = Int32(clamping: settings.transactionTimeout.wholeMilliseconds)
         }
         identity.state = .requested
-        ask(request, deadline, code: \.errorCode) { [self] result in
+        sendToCoordinator(request, deadline: deadline, code: \.errorCode) { [self] result in
             switch result {
             case .failure(let error):
                 identity.state = .missing
@@ -80,9 +89,10 @@ extension Producer {
         return identity.current != nil && !transaction.isEnding
     }
 
-    /// Sends a request to the coordinator, and repeats it while the coordinator still completes the previous transaction.
-    private func ask<Request: RequestMessage>(
-        _ request: Request, _ deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
+    /// Sends a request to the coordinator, and repeats it while the coordinator still completes the previous
+    /// transaction.
+    private func sendToCoordinator<Request: RequestMessage>(
+        _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping ResultHandler<Request.Response>
     ) {
         transaction?.coordinator.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
@@ -91,10 +101,11 @@ extension Producer {
             case .none: completion(result)
             case .concurrentTransactions:
                 _ = loop.schedule(at: loop.now + .milliseconds(20)) {
-                    self.ask(request, deadline, code: code, completion: completion)
+                    self.sendToCoordinator(request, deadline: deadline, code: code, completion: completion)
                 }
             case let code:
-                let error = ClientError.refused(code, "transactional id '\(settings.transactionalId ?? "")'", nil)
+                let error = ClientError.refused(
+                    code, subject: "transactional id '\(settings.transactionalId ?? "")'", message: nil)
                 transaction?.fail(error)
                 completion(.failure(error))
             }
@@ -104,13 +115,13 @@ extension Producer {
     /// Closes the connections to the coordinator of the transactional id. The producer must not be used afterwards.
     package func close() { transaction?.coordinator.close() }
 
-    // MARK: End
+    // MARK: Commit and abort
 
     /// Whether a failed commit may have succeeded nevertheless, for example because its response was lost.
     package var mayBeCommitted: Bool { transaction?.mayBeCommitted ?? false }
 
-    /// Commits the transaction when all its records are stored. If that fails, the caller must abort the transaction, and check
-    /// `mayBeCommitted`.
+    /// Commits the transaction when all its records are stored. If that fails, the caller must abort the transaction,
+    /// and check `mayBeCommitted`.
     package func commitTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction else { return loop.runNext { completion(.success(())) } }
         flush(until: deadline) { [self] isComplete in
@@ -119,11 +130,12 @@ extension Producer {
                 transaction.fail(.timedOut("the delivery of the transaction's records", last: reason))
             }
             if let error = transaction.error { return completion(.failure(error)) }
-            end(transaction, isCommitted: true, deadline, completion)
+            end(transaction, isCommitted: true, deadline: deadline, completion: completion)
         }
     }
 
-    /// Aborts the transaction. Records that wait are dropped. If that fails, the producer drops records until an abort succeeds.
+    /// Aborts the transaction. Records that wait are dropped. If that fails, the producer drops records until an abort
+    /// succeeds.
     package func abortTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction else { return loop.runNext { completion(.success(())) } }
         transaction.isAborting = true
@@ -133,17 +145,17 @@ extension Producer {
                 let reason = AttemptError.other("a broker has not responded to its records")
                 return completion(.failure(.timedOut("the abort of a transaction", last: reason)))
             }
-            end(transaction, isCommitted: false, deadline, completion)
+            end(transaction, isCommitted: false, deadline: deadline, completion: completion)
         }
     }
 
     /// Calls `completion` when each record has its result, or with false at `deadline`.
-    private func flush(until deadline: Instant, _ completion: @escaping (_ isComplete: Bool) -> Void) {
+    private func flush(until deadline: Instant, completion: @escaping (_ isComplete: Bool) -> Void) {
         var timer: TimerToken?
-        var isOver = false
+        var isFinished = false
         let finish = { [self] (isComplete: Bool) in
-            guard !isOver else { return }
-            isOver = true
+            guard !isFinished else { return }
+            isFinished = true
             if let timer { loop.cancel(timer) }
             completion(isComplete)
         }
@@ -152,13 +164,16 @@ extension Producer {
     }
 
     private func end(
-        _ transaction: ProducerTransaction, isCommitted: Bool, _ deadline: Instant, _ completion: @escaping ResultHandler<Void>
+        _ transaction: ProducerTransaction, isCommitted: Bool, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
     ) {
         guard !transaction.isFenced else { return completion(.failure(Producer.fenced)) }
         guard transaction.isOpen, let current = identity.current else {
             transaction.begin()
             // After a failed end the coordinator may still have the transaction.
-            if !isCommitted, case .missing = identity.state { return beginTransactions(deadline: deadline, completion: completion) }
+            if !isCommitted, case .missing = identity.state {
+                return beginTransactions(deadline: deadline, completion: completion)
+            }
             return completion(.success(()))
         }
         transaction.isEnding = true
@@ -169,7 +184,7 @@ extension Producer {
             $0.producerEpoch = current.epoch
             $0.committed = isCommitted
         }
-        ask(request, deadline, code: \.errorCode) { [self] result in
+        sendToCoordinator(request, deadline: deadline, code: \.errorCode) { [self] result in
             transaction.isEnding = false
             defer { scheduleDrain() }
             if case .success(let response) = result, response.producerId >= 0 {
@@ -197,14 +212,16 @@ extension Producer {
         }
     }
 
-    /// Drops all records that no broker may have.
+    /// Fails all records that are not in flight.
     func discardWaiting() {
         for topic in topics.values.sorted(by: { $0.name < $1.name }) {
-            failRecordsBeforeMetadata(topic, .invalid("the transaction was aborted"))
+            failRecordsBeforeMetadata(topic, error: .invalid("the transaction was aborted"))
         }
         for queue in active {
             close(queue)
-            while !queue.closed.isEmpty { fail(queue.takeFirst(), queue, .invalid("the transaction was aborted")) }
+            while !queue.closed.isEmpty {
+                fail(queue.takeFirst(), queue: queue, error: .invalid("the transaction was aborted"))
+            }
         }
     }
 
@@ -212,7 +229,8 @@ extension Producer {
 
     /// Makes offsets of a group part of the transaction. `member` is the consumer that has read up to them.
     package func addOffsets(
-        _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient, member: MemberIdentity?,
+        _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient,
+        member: MemberIdentity?,
         deadline: Instant,
         completion: @escaping ResultHandler<Void>
     ) {
@@ -245,7 +263,7 @@ extension Producer {
             }
         }
         transaction.open()
-        send(request, to: group, deadline) { [self] result in
+        send(request, to: group, deadline: deadline) { [self] result in
             if case .failure(let error) = result {
                 transaction.fail(error)
                 scheduleDrain()
@@ -255,7 +273,7 @@ extension Producer {
     }
 
     private func send(
-        _ request: TxnOffsetCommitRequest, to group: CoordinatorClient, _ deadline: Instant,
+        _ request: TxnOffsetCommitRequest, to group: CoordinatorClient, deadline: Instant,
         completion: @escaping ResultHandler<Void>
     ) {
         let code = { (response: TxnOffsetCommitResponse) in
@@ -267,9 +285,10 @@ extension Producer {
             case .success(.none): completion(.success(()))
             case .success(.concurrentTransactions):
                 _ = loop.schedule(at: loop.now + .milliseconds(20)) {
-                    self.send(request, to: group, deadline, completion: completion)
+                    self.send(request, to: group, deadline: deadline, completion: completion)
                 }
-            case .success(let code): completion(.failure(.refused(code, "offsets of group '\(group.key)'", nil)))
+            case .success(let code):
+                completion(.failure(.refused(code, subject: "offsets of group '\(group.key)'", message: nil)))
             }
         }
     }

@@ -1,9 +1,9 @@
 // A producer collects records into batches for each partition, sends them, and reports the result of each record.
 //
-// The stages of a record: `send`, waiting for the topic's metadata, the open batch of its partition, a closed batch (full, or
-// after `linger`), a Produce request, its response or a retry after a backoff, the report. A record uses the producer's memory
-// from `send` to the report. Owner: the client's event loop. Requests are in `Producer+Sending`, the producer id in
-// `Producer+Identity`.
+// The stages of a record: `send`, waiting for the topic's metadata, the open batch of its partition, a closed batch
+// (full, or after `linger`), a Produce request, its response or a retry after a backoff, the report. A record uses the
+// producer's memory from `send` to the report. Owner: the client's event loop. Requests are in `Producer+Sending`, the
+// producer id in `Producer+Identity`.
 
 import Basics
 import Bytes
@@ -22,7 +22,7 @@ package final class Producer {
         /// Batch size before compression: from the settings, or smaller if the broker rejected batches as too large.
         var batchBytes: Int
         /// The topic's `max.message.bytes`, if the producer has requested it for a record that is too large.
-        var messageBytesMax: String?
+        var maxMessageBytes: String?
         /// Records that wait for the metadata of the topic.
         var recordsBeforeMetadata: [(record: ProducerRecord, charge: Int, report: DeliveryHandler?)] = []
         var isRequestingMetadata = false
@@ -53,14 +53,14 @@ package final class Producer {
     /// Fires when a batch is due, or can be sent again.
     private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.scheduleDrain() }
     var random: RandomSourceGenerator
-    private var waitingForRoom: [() -> Void] = []
-    private var waitingForEnd: [() -> Void] = []
+    private var capacityWaiters: [() -> Void] = []
+    private var flushWaiters: [() -> Void] = []
 
-    package init(_ client: ClusterClient, _ settings: ProducerSettings) {
+    package init(_ client: ClusterClient, settings: ProducerSettings) {
         self.client = client
         self.settings = settings
         random = RandomSourceGenerator(client.environment.random)
-        transaction = settings.transactionalId.map { ProducerTransaction(client, $0) }
+        transaction = settings.transactionalId.map { ProducerTransaction(client, id: $0) }
     }
 
     var loop: any EventLoop { client.loop }
@@ -84,16 +84,16 @@ package final class Producer {
             return loop.runNext { for _ in records { report?(.failure(.bufferFull)) } }
         }
         for record in records {
-            let charge = record.charge
-            bufferedBytes += charge
+            let reservedBytes = record.reservedBytes
+            bufferedBytes += reservedBytes
             if topic.info == nil || !topic.recordsBeforeMetadata.isEmpty {
-                topic.recordsBeforeMetadata.append((record, charge, report))
+                topic.recordsBeforeMetadata.append((record, reservedBytes, report))
             } else {
-                place(record, charge, topic, now, report)
+                appendToBatch(record, reservedBytes: reservedBytes, topic: topic, now: now, report: report)
             }
         }
         guard topic.info != nil else { return requestMetadata(topic) }
-        if client.isOld(topic: name) { refresh(topic) }
+        if client.isStale(topic: name) { refresh(topic) }
         scheduleDrain()
     }
 
@@ -111,34 +111,37 @@ package final class Producer {
         client.topic(topic.name, deadline: loop.now + settings.deliveryTimeout) { [self] result in
             topic.isRequestingMetadata = false
             switch result {
-            case .failure(let error): failRecordsBeforeMetadata(topic, error)
+            case .failure(let error): failRecordsBeforeMetadata(topic, error: error)
             case .success(let info):
-                updateTopic(topic, info)
+                updateTopic(topic, info: info)
                 let waiting = topic.recordsBeforeMetadata
                 topic.recordsBeforeMetadata = []
                 let now = client.environment.clock.wallClock
-                for record in waiting { place(record.record, record.charge, topic, now, record.report) }
+                for record in waiting {
+                    appendToBatch(
+                        record.record, reservedBytes: record.charge, topic: topic, now: now, report: record.report)
+                }
                 scheduleDrain()
             }
         }
     }
 
     /// Reports the failure of all records that wait for the metadata of `topic`.
-    func failRecordsBeforeMetadata(_ topic: Topic, _ error: ClientError) {
+    func failRecordsBeforeMetadata(_ topic: Topic, error: ClientError) {
         let waiting = topic.recordsBeforeMetadata
         topic.recordsBeforeMetadata = []
         if !waiting.isEmpty { transaction?.fail(error) }
-        let silent = waiting.filter { $0.report == nil }.map(\.record)
-        if !silent.isEmpty {
+        let withoutHandler = waiting.filter { $0.report == nil }.map(\.record)
+        if !withoutHandler.isEmpty {
             onFailure?(
                 FailedRecords(
-                    partition: TopicPartition(topic.name, -1), error: error, count: silent.count,
-                    firstTag: silent.lazy.compactMap(\.tag).min()))
+                    partition: TopicPartition(topic.name, -1), error: error, count: withoutHandler.count,
+                    firstTag: withoutHandler.lazy.compactMap(\.tag).min()))
         }
         for record in waiting { releaseMemory(record.charge) { record.report?(.failure(error)) } }
     }
 
-    func updateTopic(_ topic: Topic, _ info: TopicInfo) {
+    func updateTopic(_ topic: Topic, info: TopicInfo) {
         topic.info = info
         while topic.queues.count < info.partitions.count {
             topic.queues.append(PartitionQueue(TopicPartition(topic.name, Int32(clamping: topic.queues.count))))
@@ -146,10 +149,10 @@ package final class Producer {
     }
 
     /// Appends a record to the open batch of its partition.
-    private func place(
-        _ record: ProducerRecord, _ charge: Int, _ topic: Topic, _ now: Timestamp, _ report: DeliveryHandler?
+    private func appendToBatch(
+        _ record: ProducerRecord, reservedBytes: Int, topic: Topic, now: Timestamp, report: DeliveryHandler?
     ) {
-        guard let number = partition(of: record, topic), topic.queues.indices.contains(Int(number)) else {
+        guard let number = partition(of: record, topic: topic), topic.queues.indices.contains(Int(number)) else {
             let reason = "topic '\(topic.name)' has no partition \(record.partition ?? -1)"
             transaction?.fail(.invalid(reason))
             // The partition may have been added since the last metadata.
@@ -158,11 +161,11 @@ package final class Producer {
                 let partition = TopicPartition(topic.name, record.partition ?? -1)
                 onFailure?(FailedRecords(partition: partition, error: .invalid(reason), count: 1, firstTag: record.tag))
             }
-            return releaseMemory(charge) { report?(.failure(.invalid(reason))) }
+            return releaseMemory(reservedBytes) { report?(.failure(.invalid(reason))) }
         }
         let queue = topic.queues[Int(number)]
         if let open = queue.open, open.recordCount > 0,
-            open.builder.byteCount + charge > topic.batchBytes || open.recordCount >= settings.batchRecords
+            open.builder.byteCount + reservedBytes > topic.batchBytes || open.recordCount >= settings.batchRecords
         {
             close(queue)
         }
@@ -174,19 +177,19 @@ package final class Producer {
         if let present = queue.open {
             open = present
         } else {
-            let capacity = settings.linger == .zero ? 4096 : min(topic.batchBytes, max(charge, 64 << 10))
+            let capacity = settings.linger == .zero ? 4096 : min(topic.batchBytes, max(reservedBytes, 64 << 10))
             open = OpenBatch(openedAt: loop.now, capacity: capacity, isTransactional: settings.transactionalId != nil)
             queue.open = open
         }
-        open.append(record, charge: charge, now: now, report)
+        open.append(record, reservedBytes: reservedBytes, now: now, report: report)
     }
 
-    private func partition(of record: ProducerRecord, _ topic: Topic) -> Int32? {
+    private func partition(of record: ProducerRecord, topic: Topic) -> Int32? {
         if let partition = record.partition { return partition }
         let count = Int32(clamping: topic.queues.count)
         guard count > 0 else { return nil }
         if let key = record.key { return Partitioner.partition(ofKey: key, count: count) }
-        return count == 1 ? 0 : topic.sticky.choose(candidates(topic), &random)
+        return count == 1 ? 0 : topic.sticky.choose(candidates(topic), random: &random)
     }
 
     /// Returns the partitions that have a leader, or all partitions if none has.
@@ -201,62 +204,67 @@ package final class Producer {
         guard let open = queue.open else { return }
         queue.open = nil
         if let topic = topics[queue.partition.topic], topic.sticky.current == queue.partition.partition {
-            topic.sticky.move(candidates(topic), &random)
+            topic.sticky.move(candidates(topic), random: &random)
         }
         do throws(CompressionError) {
             let number = queue.reserveNumbers(open.recordCount)
-            queue.append(try ClosedBatch(open, number: number, deadline: open.openedAt + settings.deliveryTimeout, settings))
+            queue.append(
+                try ClosedBatch(
+                    open, number: number, deadline: open.openedAt + settings.deliveryTimeout, settings: settings))
         } catch {
             let failure = ClientError.invalid("the producer cannot compress a batch: \(error)")
-            report(failure, of: queue.partition, open.recordCount, open.reports, open.tags)
-            releaseMemory(open.charge) {}
+            report(failure, of: queue.partition, count: open.recordCount, reports: open.reports, tags: open.tags)
+            releaseMemory(open.reservedBytes) {}
         }
     }
 
     /// Reports records that failed. Records without handlers are reported together.
     func report(
-        _ error: ClientError, of partition: TopicPartition, _ count: Int32,
-        _ reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)], _ tags: RecordTags
+        _ error: ClientError, of partition: TopicPartition, count: Int32,
+        reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)], tags: RecordTags
     ) {
         transaction?.fail(error)
         if reports.count < count {
             let handled = Set(reports.map(\.index))
             let firstTag =
-                handled.isEmpty ? tags.lowest : (0..<count).lazy.filter { !handled.contains($0) }.compactMap(tags.tag).min()
-            onFailure?(FailedRecords(partition: partition, error: error, count: Int(count) - reports.count, firstTag: firstTag))
+                handled.isEmpty
+                ? tags.lowest : (0..<count).lazy.filter { !handled.contains($0) }.compactMap(tags.tag).min()
+            onFailure?(
+                FailedRecords(partition: partition, error: error, count: Int(count) - reports.count, firstTag: firstTag)
+            )
         }
         for report in reports { report.handler(.failure(error)) }
     }
 
     // MARK: Memory and flushing
 
-    /// Calls `body` inside the event loop when the memory has room.
-    package func whenRoom(_ body: @escaping () -> Void) {
+    /// Calls `body` on the event loop once the buffer has capacity.
+    package func whenCapacityAvailable(_ body: @escaping () -> Void) {
         guard isFull else { return loop.runNext(body) }
-        waitingForRoom.append(body)
+        capacityWaiters.append(body)
     }
 
     /// Sends all open batches without lingering. Calls `completion` when each record has its result.
     package func flush(_ completion: @escaping () -> Void) {
         guard bufferedBytes > 0 else { return loop.runNext(completion) }
         isFlushing = true
-        waitingForEnd.append(completion)
+        flushWaiters.append(completion)
         scheduleDrain()
     }
 
     /// Releases the memory of records and reports their results by `notify`.
-    func releaseMemory(_ charge: Int, _ notify: () -> Void) {
-        bufferedBytes -= charge
+    func releaseMemory(_ reservedBytes: Int, notify: () -> Void) {
+        bufferedBytes -= reservedBytes
         notify()
-        if !isFull, !waitingForRoom.isEmpty {
-            let waiting = waitingForRoom
-            waitingForRoom = []
+        if !isFull, !capacityWaiters.isEmpty {
+            let waiting = capacityWaiters
+            capacityWaiters = []
             for body in waiting { loop.runNext(body) }
         }
-        guard bufferedBytes == 0, !waitingForEnd.isEmpty else { return }
+        guard bufferedBytes == 0, !flushWaiters.isEmpty else { return }
         isFlushing = false
-        let waiting = waitingForEnd
-        waitingForEnd = []
+        let waiting = flushWaiters
+        flushWaiters = []
         for body in waiting { loop.runNext(body) }
     }
 }

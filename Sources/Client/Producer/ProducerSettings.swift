@@ -20,12 +20,12 @@ package struct ProducerSettings: Sendable {
     package var compressionLevel: Int?
     /// Batch size before compression. A larger record has a batch of its own.
     package var batchBytes = 256 << 10
-    /// Records of a batch, at most.
+    /// The maximum number of records per batch.
     package var batchRecords = Int.max
     /// Time that a batch that is not full waits for more records.
     package var linger = Duration.milliseconds(5)
     /// Limit of Produce requests in flight for each broker. With idempotence, up to 5 keep their order.
-    package var inFlightMax = 5
+    package var maxInFlight = 5
     /// Limit of the size of a Produce request.
     package var requestBytes = 8 << 20
     /// Limit of the bytes of all undelivered records. Above it `send` fails.
@@ -53,8 +53,8 @@ package struct ProducerRecord: Sendable {
     package var headers: [RecordHeader]
     /// If nil, the producer takes the time of `send`.
     package var timestamp: Timestamp?
-    /// A number of the caller for the record, such as its input line. `FailedRecords` contains it. Either all records of a batch
-    /// have one, or none.
+    /// A caller-defined number, such as an input line number, reported in `FailedRecords`. Either all records in a
+    /// batch have one, or none do.
     package var tag: Int?
 
     package init(
@@ -69,7 +69,7 @@ package struct ProducerRecord: Sendable {
     }
 
     /// Bytes that count against the producer's memory.
-    var charge: Int { RecordBatchBuilder.sizeMax(key: key, value: value, headers: headers) }
+    var reservedBytes: Int { RecordBatchBuilder.maxSize(key: key, value: value, headers: headers) }
 }
 
 /// Records of one partition that failed and have no handler of their own.

@@ -1,4 +1,4 @@
-// What a search of records finds.
+// A result of a record search.
 
 package import Basics
 import Bytes
@@ -8,13 +8,13 @@ package import Records
 package struct FoundRecord: Sendable {
     package var partition: TopicPartition
     package var record: Record
-    /// The size of the whole value, of which the record may have the beginning.
+    /// The size of the full value; `record` may hold only a prefix.
     package var valueSize: Int
 
-    /// Copies at most `partMax` bytes of the key and of the value.
-    package init(_ record: Record, in partition: TopicPartition, partMax: Int = .max) {
+    /// Copies at most `maxFieldBytes` bytes of the key and of the value.
+    package init(_ record: Record, in partition: TopicPartition, maxFieldBytes: Int = .max) {
         self.partition = partition
-        self.record = record.copied(partMax: partMax)
+        self.record = record.copied(maxPart: maxFieldBytes)
         valueSize = record.value?.count ?? 0
     }
 }

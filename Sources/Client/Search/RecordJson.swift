@@ -11,36 +11,40 @@ package enum RecordJson {
         line.reserveCapacity(128 + (record.value?.count ?? 0))
         line += "{\"topic\":".utf8
         JsonText.quote(partition.topic.utf8, into: &line)
-        line += ",\"partition\":\(partition.partition),\"offset\":\(record.offset),\"timestamp\":\(record.timestamp)".utf8
-        addContent(record.key, record.value, record.headerCount > 0 ? record.headers : [], &line)
+        line +=
+            ",\"partition\":\(partition.partition),\"offset\":\(record.offset),\"timestamp\":\(record.timestamp)".utf8
+        addContent(record.key, value: record.value, headers: record.headerCount > 0 ? record.headers : [], line: &line)
         line += "}\n".utf8
         return line
     }
 
     /// Returns an object with the content of a record that was perhaps not read from its topic.
-    package static func content(_ key: ByteSlice?, _ value: ByteSlice?, _ headers: [RecordHeader]) -> String {
+    package static func content(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader]) -> String {
         var line: [UInt8] = []
-        addContent(key, value, headers, &line)
+        addContent(key, value: value, headers: headers, line: &line)
         return "{" + String(decoding: line.dropFirst(), as: UTF8.self) + "}"
     }
 
     /// Adds the parts, each after a comma.
-    private static func addContent(_ key: ByteSlice?, _ value: ByteSlice?, _ headers: [RecordHeader], _ line: inout [UInt8]) {
-        field("key", key, &line)
-        field("value", value, &line)
+    private static func addContent(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader], line: inout [UInt8]) {
+        field("key", bytes: key, line: &line)
+        field("value", bytes: value, line: &line)
         guard !headers.isEmpty else { return }
         line += ",\"headers\":[".utf8
         for (index, header) in headers.enumerated() {
             line += (index == 0 ? "{\"key\":" : ",{\"key\":").utf8
             JsonText.quote(header.key.utf8, into: &line)
-            field("value", header.value, &line)
+            field("value", bytes: header.value, line: &line)
             line.append(UInt8(ascii: "}"))
         }
         line.append(UInt8(ascii: "]"))
     }
 
-    private static func field(_ name: String, _ bytes: ByteSlice?, _ line: inout [UInt8]) {
-        guard let bytes else { return line += ",\"\(name)\":null".utf8 }
+    private static func field(_ name: String, bytes: ByteSlice?, line: inout [UInt8]) {
+        guard let bytes else {
+            line += ",\"\(name)\":null".utf8
+            return
+        }
         let array = bytes.array
         if bytes.validString != nil {
             line += ",\"\(name)\":".utf8

@@ -1,9 +1,9 @@
-// A search of a topic's records, newest first, in steps. It reads blocks of the partitions from their ends towards their starts,
-// and continues with the partition that has the newest remaining records. Between two steps the search is a plain value, so that
-// the caller can drop it at any time.
+// A search of a topic's records, newest first, in steps. It reads blocks of the partitions from their ends towards
+// their starts, and continues with the partition that has the newest remaining records. Between two steps the search is
+// a plain value, so that the caller can drop it at any time.
 //
-// Within a partition the results are in the order of offsets. Among partitions they are in the order of timestamps, as far as
-// these rise with the offsets.
+// Within a partition the results are in the order of offsets. Among partitions they are in the order of timestamps, as
+// far as these rise with the offsets.
 
 package import Basics
 import Bytes
@@ -11,10 +11,10 @@ package import Records
 
 package struct RecordSearch: Sendable {
     /// The offsets of a partition that were not searched yet.
-    package struct Rest: Hashable, Sendable {
+    package struct UnsearchedRange: Hashable, Sendable {
         package var partition: Int32
         package var start: Offset
-        /// The first offset behind them.
+        /// The exclusive end offset.
         package var end: Offset
 
         package init(partition: Int32, start: Offset, end: Offset) {
@@ -30,44 +30,47 @@ package struct RecordSearch: Sendable {
     package struct Block: Hashable, Sendable {
         package var partition: TopicPartition
         package var start: Offset
-        /// The first offset behind them.
+        /// The exclusive end offset.
         package var end: Offset
 
         package init(partition: TopicPartition, start: Offset, end: Offset) {
-            (self.partition, self.start, self.end) = (partition, start, end)
+            self.partition = partition
+            self.start = start
+            self.end = end
         }
     }
 
-    /// Fetches records from the starts of blocks on. Batches without a match may be missing, and whole partitions for which there
-    /// was no room.
+    /// Fetches records from the start of each block. May omit batches without a match, and partitions that did not fit
+    /// in the response.
     package typealias Read = (_ blocks: [Block]) throws -> [FetchedRecords]
 
     private static let firstBlock: Int64 = 500
-    /// About the number of offsets that one round searches in all partitions. `isOver` can end a step only between two rounds.
-    private static let blocksMax: Int64 = 80_000
+    /// About the number of offsets that one round searches in all partitions. `shouldStop` can end a step only between
+    /// two rounds.
+    private static let maxOffsetsPerRound: Int64 = 80_000
 
     package let topic: String
     package let filter: RecordFilter
-    /// Limit of the bytes of a key, and of a value, in a result.
-    private let partMax: Int
-    package private(set) var rests: [Rest]
+    /// Keys and values in results are truncated to this size.
+    private let maxFieldBytes: Int
+    package private(set) var unsearched: [UnsearchedRange]
     /// All records that are newer were searched. Nil if the time is unknown, and after the last record.
     package private(set) var reached: Timestamp?
 
-    package init(topic: String, filter: RecordFilter, rests: [Rest], partMax: Int = .max) {
+    package init(topic: String, filter: RecordFilter, unsearched: [UnsearchedRange], maxFieldBytes: Int = .max) {
         self.topic = topic
         self.filter = filter
-        self.partMax = partMax
-        self.rests = rests.filter { $0.count > 0 }
+        self.maxFieldBytes = maxFieldBytes
+        self.unsearched = unsearched.filter { $0.count > 0 }
     }
 
     /// The number of offsets that were not searched. Compaction leaves offsets without records.
-    package var remaining: Int64 { rests.reduce(0) { $0 + $1.count } }
+    package var remaining: Int64 { unsearched.reduce(0) { $0 + $1.count } }
 
-    /// Searches until there are `limit` results, or until `isOver` returns true. Returns the results, newest first.
-    package mutating func advance(limit: Int, isOver: () -> Bool, read: Read) throws -> [FoundRecord] {
+    /// Searches until there are `limit` results, or until `shouldStop` returns true. Returns the results, newest first.
+    package mutating func advance(limit: Int, shouldStop: () -> Bool, read: Read) throws -> [FoundRecord] {
         var found: [FoundRecord] = []
-        var parts = rests.map(Part.init)
+        var parts = unsearched.map(PartitionScan.init)
         var size = filter.isEmpty ? Int64(limit) : RecordSearch.firstBlock
         var hasRead = false
         while found.count < limit {
@@ -80,18 +83,18 @@ package struct RecordSearch: Sendable {
                 found.append(record)
                 continue
             }
-            guard !hasRead || !isOver() else { break }
-            try look(at: open, of: &parts, size: size, limit: limit, read)
+            guard !hasRead || !shouldStop() else { break }
+            try searchNextBlocks(at: open, of: &parts, size: size, limit: limit, read: read)
             hasRead = true
-            size = min(size * 4, max(RecordSearch.firstBlock, RecordSearch.blocksMax / Int64(parts.count)))
+            size = min(size * 4, max(RecordSearch.firstBlock, RecordSearch.maxOffsetsPerRound / Int64(parts.count)))
         }
         reached = parts.filter { $0.start < $0.low }.compactMap(\.oldest).max()
-        rests = parts.map(\.rest).filter { $0.count > 0 }
+        unsearched = parts.map(\.rest).filter { $0.count > 0 }
         return found
     }
 
     /// A partition during a step.
-    private struct Part {
+    private struct PartitionScan {
         let partition: Int32
         let start: Offset
         let end: Offset
@@ -102,8 +105,11 @@ package struct RecordSearch: Sendable {
         /// Results that were not returned yet, newest last.
         var results: [FoundRecord] = []
 
-        init(_ rest: Rest) {
-            (partition, start, end, low) = (rest.partition, rest.start, rest.end, rest.end)
+        init(_ rest: UnsearchedRange) {
+            partition = rest.partition
+            start = rest.start
+            end = rest.end
+            low = rest.end
         }
 
         var newest: Timestamp? { results.last?.record.timestamp }
@@ -115,19 +121,24 @@ package struct RecordSearch: Sendable {
         }
 
         /// The offsets for the next step. It finds the results again that were not returned.
-        var rest: Rest { Rest(partition: partition, start: start, end: results.last.map { $0.record.offset + 1 } ?? low) }
+        var rest: UnsearchedRange {
+            UnsearchedRange(partition: partition, start: start, end: results.last.map { $0.record.offset + 1 } ?? low)
+        }
 
         /// Keeps the newest `count` results, since the step returns no more.
         mutating func dropOldest(_ count: Int) {
             guard results.count > count else { return }
             results.removeFirst(results.count - count)
             guard let first = results.first?.record else { return }
-            (low, oldest) = (first.offset, first.timestamp)
+            low = first.offset
+            oldest = first.timestamp
         }
     }
 
     /// Searches the next block of some partitions.
-    private func look(at indices: [Int], of parts: inout [Part], size: Int64, limit: Int, _ read: Read) throws {
+    private func searchNextBlocks(
+        at indices: [Int], of parts: inout [PartitionScan], size: Int64, limit: Int, read: Read
+    ) throws {
         var numbers: [TopicPartition: Int] = [:]
         var blocks: [Block] = []
         for index in indices {
@@ -135,7 +146,8 @@ package struct RecordSearch: Sendable {
             numbers[partition] = index
             let begin = max(parts[index].start, parts[index].low + -size)
             blocks.append(Block(partition: partition, start: begin, end: parts[index].low))
-            (parts[index].low, parts[index].oldest) = (begin, nil)
+            parts[index].low = begin
+            parts[index].oldest = nil
         }
         while !blocks.isEmpty {
             let ends = Dictionary(blocks.map { ($0.partition, $0.end) }) { first, _ in first }
@@ -156,12 +168,14 @@ package struct RecordSearch: Sendable {
         }
     }
 
-    private func collectMatches(_ fetched: FetchedRecords, until end: Offset, into part: inout Part) throws {
-        var walk = RecordWalk(fetched)
+    private func collectMatches(_ fetched: FetchedRecords, until end: Offset, into part: inout PartitionScan) throws {
+        var iterator = FetchedRecordIterator(fetched)
         part.oldest = part.oldest ?? fetched.firstTime
-        while let record = try walk.next(), record.offset < end {
+        while let record = try iterator.next(), record.offset < end {
             part.oldest = part.oldest ?? record.timestamp
-            if filter.matches(record) { part.results.append(FoundRecord(record, in: fetched.partition, partMax: partMax)) }
+            if filter.matches(record) {
+                part.results.append(FoundRecord(record, in: fetched.partition, maxFieldBytes: maxFieldBytes))
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-// The acknowledgements of acquired records as ShareFetch and ShareAcknowledge have them: ranges of offsets with one type each.
+// The acknowledgements of acquired records as ShareFetch and ShareAcknowledge have them: ranges of offsets with one
+// type each.
 
 import Basics
 import WireProtocol
@@ -9,9 +10,9 @@ package enum AcknowledgementType: Int8, Hashable, Sendable, CaseIterable {
     case gap = 0
     /// The record is processed.
     case accept = 1
-    /// Another member shall try, or this one again.
+    /// Makes the record available for redelivery to any member.
     case release = 2
-    /// Nobody can process the record. It goes to the dead letters if the group has a topic for them.
+    /// The record cannot be processed. It is dead-lettered if the group has a dead-letter topic.
     case reject = 3
     /// The member still works on the record, and gets a new lock.
     case renew = 4
@@ -37,7 +38,7 @@ struct Acknowledgements {
     var isEmpty: Bool { batches.isEmpty }
     var count: Int { batches.reduce(0) { $0 + $1.offsets.count } }
 
-    mutating func add(_ offsets: ClosedRange<Int64>, _ type: AcknowledgementType) {
+    mutating func add(_ offsets: ClosedRange<Int64>, type: AcknowledgementType) {
         if let last = batches.last, last.type == type, last.offsets.upperBound + 1 == offsets.lowerBound {
             batches[batches.count - 1].offsets = last.offsets.lowerBound...offsets.upperBound
         } else {
@@ -45,10 +46,12 @@ struct Acknowledgements {
         }
     }
 
-    /// In the order of their offsets, as brokers expect them. Neighbours with the same type are one batch.
+    /// The batches in offset order, as brokers require, with adjacent batches of the same type merged.
     var inOrder: [Batch] {
         var joined = Acknowledgements()
-        for batch in batches.sorted(by: { $0.offsets.lowerBound < $1.offsets.lowerBound }) { joined.add(batch.offsets, batch.type) }
+        for batch in batches.sorted(by: { $0.offsets.lowerBound < $1.offsets.lowerBound }) {
+            joined.add(batch.offsets, type: batch.type)
+        }
         return joined.batches
     }
 }
@@ -83,7 +86,7 @@ extension ShareAcknowledgeRequest.AcknowledgementBatch: AcknowledgedRange {}
 
 extension [SharedPartition: Acknowledgements] {
     /// The entries by topic, sorted, so that equal acknowledgements make equal requests.
-    func listed<Topic: AcknowledgedTopic>() -> [Topic] {
+    func requestTopics<Topic: AcknowledgedTopic>() -> [Topic] {
         var topics: [Topic] = []
         for (partition, acknowledgements) in sorted(by: { $0.key < $1.key }) {
             if topics.last?.topicId != partition.topicId { topics.append(Topic { $0.topicId = partition.topicId }) }

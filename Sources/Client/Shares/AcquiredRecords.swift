@@ -1,14 +1,15 @@
-// The records of one partition that a member of a share group has acquired, and the reading of them.
+// The records of one partition that a share group member has acquired.
 //
-// The broker sends whole record batches, also with records that other members have. Only the acquired ranges count. Batches stay
-// compressed until `read`, which may run on any thread.
+// The broker sends whole batches, which may include records acquired by other members; only the acquired ranges are
+// returned. Batches stay compressed until `read`, which may run on any thread.
 
 package import Basics
 package import Bytes
 package import Records
 import Synchronization
 
-/// Whether the member still has the records of a delivery. The event loop writes it, the reader checks it before each record.
+/// Whether the member still has the records of a delivery. The event loop writes it, the reader checks it before each
+/// record.
 package final class RecordLock: Sendable {
     private let lost = Atomic<Bool>(false)
 
@@ -17,15 +18,15 @@ package final class RecordLock: Sendable {
     /// Whether other members may have the records already.
     package var isLost: Bool { lost.load(ordering: .acquiring) }
 
-    func lose() { lost.store(true, ordering: .releasing) }
+    func markLost() { lost.store(true, ordering: .releasing) }
 }
 
 /// Acquired records of one partition.
 package struct AcquiredRecords: Sendable {
-    /// Offsets that were delivered equally often.
+    /// Offsets with the same delivery count.
     package struct Range: Hashable, Sendable {
         package var offsets: ClosedRange<Int64>
-        /// The number of deliveries with this one.
+        /// The delivery count, including this delivery.
         package var deliveryCount: Int
 
         package init(offsets: ClosedRange<Int64>, deliveryCount: Int) {
@@ -40,7 +41,7 @@ package struct AcquiredRecords: Sendable {
         package var deliveryCount: Int
     }
 
-    /// What `read` has found.
+    /// The result of `read`.
     package struct Content: Sendable {
         package var items: [Item] = []
         /// Acquired offsets without a record: compaction has removed it, or it ends a transaction.
@@ -72,7 +73,8 @@ package struct AcquiredRecords: Sendable {
         var index = 0
         var sequence = RecordBatchSequence(batches)
         while let batch = sequence.next() {
-            let offsets = batch.header.baseOffset.rawValue...max(batch.header.baseOffset, batch.header.lastOffset).rawValue
+            let offsets =
+                batch.header.baseOffset.rawValue...max(batch.header.baseOffset, batch.header.lastOffset).rawValue
             guard ranges.contains(where: { $0.offsets.overlaps(offsets) }), !batch.header.isControl else { continue }
             do throws(DamageError) {
                 // The last records without a gap between them.
@@ -108,7 +110,7 @@ package struct AcquiredRecords: Sendable {
         guard batch.hasValidChecksum else { throw DamageError(reason: "the checksum of a record batch is wrong") }
         var found: [Record] = []
         do throws(RecordError) {
-            var reader = try RecordReader(batch, expansionLimit: RecordWalk.expansionLimit)
+            var reader = try RecordReader(batch, expansionLimit: FetchedRecordIterator.expansionLimit)
             while let record = try reader.next() { found.append(record) }
         } catch {
             throw DamageError(reason: "\(error)")

@@ -20,8 +20,12 @@ struct OffsetRanges: Equatable {
         guard first < end else { return [] }
         let found = ranges[first..<end].map { $0.clamped(to: removed) }
         var rest: [ClosedRange<Int64>] = []
-        if ranges[first].lowerBound < removed.lowerBound { rest.append(ranges[first].lowerBound...removed.lowerBound - 1) }
-        if ranges[end - 1].upperBound > removed.upperBound { rest.append(removed.upperBound + 1...ranges[end - 1].upperBound) }
+        if ranges[first].lowerBound < removed.lowerBound {
+            rest.append(ranges[first].lowerBound...removed.lowerBound - 1)
+        }
+        if ranges[end - 1].upperBound > removed.upperBound {
+            rest.append(removed.upperBound + 1...ranges[end - 1].upperBound)
+        }
         ranges.replaceSubrange(first..<end, with: rest)
         count -= found.reduce(0) { $0 + $1.count }
         return found

@@ -1,9 +1,11 @@
 // A member of a share group (KIP-932). It gets records that no other member has, and acknowledges each of them.
 //
-// The group assigns partitions, several members may have the same. The leader of each partition locks records for the member and
-// delivers them again, to any member, unless they are acknowledged in time. The consumer renews the locks while its owner works.
+// The group assigns partitions, several members may have the same. The leader of each partition locks records for the
+// member and delivers them again, to any member, unless they are acknowledged in time. The consumer renews the locks
+// while its owner works.
 //
-// Owner: the client's event loop. `ShareConsumer+Requests` decides what to send, `ShareConsumer+Responses` handles the results.
+// Owner: the client's event loop. `ShareConsumer+Requests` decides what to send, `ShareConsumer+Responses` handles the
+// results.
 
 package import Basics
 import Bytes
@@ -37,28 +39,28 @@ package final class ShareConsumer {
     let membership: ShareMembership
     var assigned: [SharedPartition] = []
     var sessions: [NodeId: ShareSession] = [:]
-    var deliveries: [Int: HeldRecords] = [:]
+    var deliveries: [Int: LockedDelivery] = [:]
     private var deliveryCount = 0
     /// Records that the owner has not acknowledged.
-    package private(set) var heldCount = 0
-    /// Limit of the records that the owner has and has not acknowledged. 0 stops the fetching.
-    private(set) var recordsMax: Int
+    package private(set) var unackedCount = 0
+    /// The maximum number of unacknowledged records. 0 stops fetching.
+    private(set) var maxRecords: Int
     /// Ends the consumer when no request is left, or with an error at the deadline. Nil until `close`.
     var closing: ((ClientError?) -> Void)?
-    /// The locks of the last response. Requests may not wait for so long that a renewal comes too late.
+    /// The acquisition lock timeout from the last response. It bounds the fetch wait, so that renewals are not late.
     var lockTimeout = Duration.seconds(30)
     package private(set) var isClosed = false
     var isScheduled = false
     /// Fires when a request is due, or a lock ends.
     private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.schedule() }
 
-    package init(_ client: ClusterClient, _ settings: ShareConsumerSettings) {
+    package init(_ client: ClusterClient, settings: ShareConsumerSettings) {
         self.client = client
         self.settings = settings
-        recordsMax = settings.recordsMax
+        maxRecords = settings.maxRecords
         coordinator = CoordinatorClient(client, key: settings.group)
-        channels = BrokerChannels(client.loop, client.environment, client.settings)
-        membership = ShareMembership(client, coordinator, settings)
+        channels = BrokerChannels(client.loop, environment: client.environment, settings: client.settings)
+        membership = ShareMembership(client, coordinator: coordinator, settings: settings)
     }
 
     var loop: any EventLoop { client.loop }
@@ -87,12 +89,12 @@ package final class ShareConsumer {
 
     /// Whether the consumer may ask for more records now.
     var mayFetch: Bool {
-        let room = settings.fetchesEagerly ? 1 : max(1, recordsMax / 2)
-        guard closing == nil, recordsMax - heldCount >= room else { return false }
+        let minCapacity = settings.fetchesEagerly ? 1 : max(1, maxRecords / 2)
+        guard closing == nil, maxRecords - unackedCount >= minCapacity else { return false }
         return !settings.isExact || !sessions.values.contains(where: \.isFetching)
     }
 
-    func deliver(_ partition: SharedPartition, _ data: ShareFetchResponse.PartitionData, _ session: ShareSession) {
+    func deliver(_ partition: SharedPartition, data: ShareFetchResponse.PartitionData, session: ShareSession) {
         var ranges: [AcquiredRecords.Range] = []
         for range in data.acquiredRecords {
             // Ranges out of order would count records twice.
@@ -100,14 +102,16 @@ package final class ShareConsumer {
                 range.lastOffset < .max
             else { continue }
             ranges.append(
-                AcquiredRecords.Range(offsets: range.firstOffset...range.lastOffset, deliveryCount: Int(range.deliveryCount)))
+                AcquiredRecords.Range(
+                    offsets: range.firstOffset...range.lastOffset, deliveryCount: Int(range.deliveryCount)))
         }
         guard !ranges.isEmpty else { return }
         deliveryCount += 1
-        let delivery = HeldRecords(
-            partition, of: session, OffsetRanges(ranges.map(\.offsets)), since: loop.now, lockTimeout: lockTimeout)
+        let delivery = LockedDelivery(
+            partition, of: session, unacked: OffsetRanges(ranges.map(\.offsets)), since: loop.now,
+            lockTimeout: lockTimeout)
         deliveries[deliveryCount] = delivery
-        heldCount += delivery.open.count
+        unackedCount += delivery.unacked.count
         onEvent?(
             .records(
                 AcquiredRecords(
@@ -115,17 +119,19 @@ package final class ShareConsumer {
                     batches: data.records.slice ?? .empty)))
     }
 
-    /// Acknowledges records. `delivery` is the id of their `AcquiredRecords`. Offsets that are acknowledged or lost already are
-    /// ignored.
-    package func acknowledge(_ delivery: Int, _ offsets: ClosedRange<Int64>, _ type: AcknowledgementType) {
+    /// Acknowledges records. `delivery` is the id of their `AcquiredRecords`. Offsets that are acknowledged or lost
+    /// already are ignored.
+    package func acknowledge(_ delivery: Int, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
         loop.assertInside()
         guard let held = deliveries[delivery] else { return }
-        let found = held.open.remove(offsets)
+        let found = held.unacked.remove(offsets)
         guard !found.isEmpty else { return }
-        heldCount -= found.reduce(0) { $0 + $1.count }
-        if held.open.count == 0 { deliveries[delivery] = nil }
+        unackedCount -= found.reduce(0) { $0 + $1.count }
+        if held.unacked.count == 0 { deliveries[delivery] = nil }
         let session = held.session
-        for range in found { session.pending.acknowledgements[held.partition, default: Acknowledgements()].add(range, type) }
+        for range in found {
+            session.pending.acknowledgements[held.partition, default: Acknowledgements()].add(range, type: type)
+        }
         // The timer is set already unless this is the first.
         guard session.pendingSince == nil || mayFetch else { return }
         session.pendingSince = session.pendingSince ?? loop.now
@@ -151,27 +157,27 @@ package final class ShareConsumer {
     }
 
     /// Changes the limit of `settings.recordsMax`. 0 stops the fetching. Records of a request in flight still arrive.
-    package func setLimit(_ recordsMax: Int) {
-        self.recordsMax = recordsMax
+    package func setLimit(_ maxRecords: Int) {
+        self.maxRecords = maxRecords
         schedule()
     }
 
     /// Forgets records whose locks have ended.
-    func lose(_ id: Int) {
+    func dropDelivery(_ id: Int) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return }
-        delivery.lock.lose()
-        heldCount -= delivery.open.count
-        onEvent?(.lost(delivery.partition.name, delivery.open.ranges))
+        delivery.lock.markLost()
+        unackedCount -= delivery.unacked.count
+        onEvent?(.lost(delivery.partition.name, delivery.unacked.ranges))
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// Sends all acknowledgements, releases the other records, and leaves the group. No event follows. `completion` gets the
-    /// first error of the last acknowledgements.
+    /// Sends all acknowledgements, releases the other records, and leaves the group. No event follows. `completion`
+    /// gets the first error of the last acknowledgements.
     package func close(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard closing == nil, !isClosed else { return completion(.success(())) }
         onEvent = nil
-        for delivery in deliveries.values { delivery.lock.lose() }
+        for delivery in deliveries.values { delivery.lock.markLost() }
         var outcome: Result<Void, ClientError> = .success(())
         closing = { [self] error in
             guard !isClosed else { return }
@@ -186,7 +192,9 @@ package final class ShareConsumer {
             }
         }
         commit { outcome = $0 }
-        _ = loop.schedule(at: deadline) { [weak self] in self?.closing?(.timedOut("the end of the share session", last: nil)) }
+        _ = loop.schedule(at: deadline) { [weak self] in
+            self?.closing?(.timedOut("the end of the share session", last: nil))
+        }
     }
 
     func fail(_ error: ClientError) {

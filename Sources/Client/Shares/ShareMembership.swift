@@ -1,7 +1,7 @@
 // A member of a share group (KIP-932). One request, ShareGroupHeartbeat, joins, brings the assignment and leaves.
 //
-// Several members may have one partition, so there is nothing to revoke: a new assignment holds at once, and a member that the
-// coordinator has removed joins again and reads on meanwhile.
+// Several members may have one partition, so there is nothing to revoke: a new assignment holds at once, and a member
+// that the coordinator has removed joins again and reads on meanwhile.
 
 import Basics
 import Environment
@@ -27,7 +27,7 @@ final class ShareMembership {
     var onAssignment: (([SharedPartition]) -> Void)?
     var onFailure: ((ClientError) -> Void)?
 
-    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: ShareConsumerSettings) {
+    init(_ client: ClusterClient, coordinator: CoordinatorClient, settings: ShareConsumerSettings) {
         self.client = client
         self.coordinator = coordinator
         self.settings = settings
@@ -56,11 +56,11 @@ final class ShareMembership {
 
     private func sendHeartbeat(withTopics: Bool) {
         guard !hasLeft else { return }
-        // The response that was lost may have brought an assignment. The coordinator repeats it to a member that names its
-        // topics.
-        let repetition = { [self] in request(epoch, withTopics: true) }
+        // The lost response may have carried an assignment. Including the subscription makes the coordinator resend it.
+        let retryRequest = { [self] in request(epoch, withTopics: true) }
         coordinator.send(
-            request(epoch, withTopics: withTopics), repetition: repetition, deadline: loop.now + settings.sessionTimeout,
+            request(epoch, withTopics: withTopics), retryRequest: retryRequest,
+            deadline: loop.now + settings.sessionTimeout,
             code: \.errorCode
         ) { [weak self] result in
             guard let self, !hasLeft else { return }
@@ -79,7 +79,8 @@ final class ShareMembership {
             return schedule(in: .zero, withTopics: true)
         }
         guard !response.errorCode.isError else {
-            return fail(.refused(response.errorCode, "group '\(settings.group)'", response.errorMessage))
+            return fail(
+                .refused(response.errorCode, subject: "group '\(settings.group)'", message: response.errorMessage))
         }
         epoch = response.memberEpoch
         interval = .milliseconds(Int64(max(response.heartbeatIntervalMs, 1)))
@@ -119,7 +120,7 @@ final class ShareMembership {
         }
     }
 
-    // MARK: The end
+    // MARK: Leaving
 
     private func end() {
         hasLeft = true
@@ -134,7 +135,8 @@ final class ShareMembership {
     func leave(deadline: Instant, completion: @escaping () -> Void) {
         guard !hasLeft else { return completion() }
         end()
-        coordinator.send(request(ShareMembership.leaveEpoch, withTopics: false), deadline: deadline, code: \.errorCode) { _ in
+        coordinator.send(request(ShareMembership.leaveEpoch, withTopics: false), deadline: deadline, code: \.errorCode)
+        { _ in
             completion()
         }
     }

@@ -1,4 +1,5 @@
-// The session of a member with one broker. The broker locks the records for it, and releases them when the session ends.
+// The session of a member with one broker. The broker locks the records for it, and releases them when the session
+// ends.
 //
 // Each request has the next epoch, so at most one is in flight. Owner: the `ShareConsumer`, on the client's event loop.
 
@@ -22,24 +23,27 @@ final class AcknowledgementWaiter {
     }
 }
 
-/// Records that the owner has or had, from one response and partition.
-final class HeldRecords {
+/// Tracks the locks of the records delivered from one partition in one response.
+final class LockedDelivery {
     let partition: SharedPartition
     let lock: RecordLock
     let session: ShareSession
     let since: Instant
     /// The offsets that the owner has not acknowledged.
-    var open: OffsetRanges
+    var unacked: OffsetRanges
     /// The start of the locks, or their last renewal.
     var lockedAt: Instant
     let lockTimeout: Duration
     /// False after the broker has rejected a renewal of the locks.
     var isRenewable = true
 
-    init(_ partition: SharedPartition, of session: ShareSession, _ open: OffsetRanges, since: Instant, lockTimeout: Duration) {
+    init(
+        _ partition: SharedPartition, of session: ShareSession, unacked: OffsetRanges, since: Instant,
+        lockTimeout: Duration
+    ) {
         self.partition = partition
         self.session = session
-        self.open = open
+        self.unacked = unacked
         self.since = since
         self.lockTimeout = lockTimeout
         lockedAt = since
@@ -48,17 +52,17 @@ final class HeldRecords {
 
     var lockedUntil: Instant { lockedAt + lockTimeout }
 
-    /// The instant when half of the lock timeout has passed, and the lock must be renewed. Nil if the consumer does not renew it:
-    /// after `holdMax`, or when the broker has rejected a renewal.
-    func renewalTime(_ holdMax: Duration) -> Instant? {
+    /// The instant when half of the lock timeout has passed, and the lock must be renewed. Nil if the consumer does not
+    /// renew it: after `maxHold`, or when the broker has rejected a renewal.
+    func renewalTime(_ maxHold: Duration) -> Instant? {
         let time = lockedAt + lockTimeout / 2
-        return isRenewable && time - since < holdMax ? time : nil
+        return isRenewable && time - since < maxHold ? time : nil
     }
 }
 
 final class ShareSession {
-    /// What a request in flight has taken along.
-    struct Sent {
+    /// The acknowledgements that one request carries, and the commits waiting for them.
+    struct AckPayload {
         var acknowledgements: [SharedPartition: Acknowledgements] = [:]
         var waiters: [AcknowledgementWaiter] = []
     }
@@ -69,11 +73,11 @@ final class ShareSession {
     /// The partitions that the broker has in the session.
     var partitions: Set<SharedPartition> = []
     /// Acknowledgements that were not sent yet.
-    var pending = Sent()
-    /// The instant of the first of them.
+    var pending = AckPayload()
+    /// When the oldest pending acknowledgement was added.
     var pendingSince: Instant?
-    /// The request in flight, with what it has taken along.
-    var inFlight: Sent?
+    /// The acknowledgements of the request in flight, or nil if there is no request.
+    var inFlight: AckPayload?
     var isFetching = false
     var lastFetch = Instant(nanoseconds: .min)
     var retryAt = Instant(nanoseconds: .min)
@@ -81,12 +85,12 @@ final class ShareSession {
 
     init(_ node: NodeId) { self.node = node }
 
-    /// Whether someone waits for the responses to acknowledgements.
+    /// Whether a commit is waiting for the pending acknowledgements.
     var isUrgent: Bool { !pending.waiters.isEmpty }
 
-    func takePending() -> Sent {
+    func takePending() -> AckPayload {
         defer {
-            pending = Sent()
+            pending = AckPayload()
             pendingSince = nil
         }
         return pending

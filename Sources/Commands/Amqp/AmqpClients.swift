@@ -1,4 +1,4 @@
-// `martlet amqp connections`, `channels`, `consumers` and `close`: the clients of AMQP at all brokers.
+// `martlet amqp connections`, `channels`, `consumers` and `close`: lists and disconnects AMQP clients on all brokers.
 
 import AdminClient
 import Basics
@@ -7,8 +7,8 @@ import Client
 import CommandKit
 
 enum AmqpClients {
-    private static func path(_ list: String, _ arguments: Arguments) -> [String] {
-        arguments.chosenHost.flatMap { ["vhosts", $0] } + [list]
+    private static func path(_ list: String, arguments: Arguments) -> [String] {
+        arguments.hostFilter.flatMap { ["vhosts", $0] } + [list]
     }
 
     static let connections = CommandSpec(
@@ -16,21 +16,27 @@ enum AmqpClients {
         examples: [("martlet amqp connections", "print those of all brokers")]
     ) { arguments in
         try arguments.printList(
-            path("connections", arguments), .field("name"), .field("user"), .field("vhost"), .field("state"), .field("channels"),
-            .field("ssl", "TLS"), .field("node"), .time("SINCE", "connected_at") { $0["connected_at"]?.integer.map(timestamp) },
-            .field("client_properties.product", "CLIENT", key: "product"), .field("user_provided_name", "CALLED"))
+            path("connections", arguments: arguments), .field("name"), .field("user"), .field("vhost"), .field("state"),
+            .field("channels"),
+            .field("ssl", heading: "TLS"), .field("node"),
+            .time("SINCE", key: "connected_at") { $0["connected_at"]?.integer.map(timestamp) },
+            .field("client_properties.product", heading: "CLIENT", key: "product"),
+            .field("user_provided_name", heading: "CALLED"))
     }
 
     private static func timestamp(_ milliseconds: Int64) -> Timestamp { Timestamp(milliseconds: milliseconds) }
 
     static let channels = CommandSpec(
         name: "channels", summary: "List the channels, with their prefetch and what they hold.",
-        options: CommandSpec.hostListOptions, examples: [("martlet amqp channels", "find the worker that holds messages")]
+        options: CommandSpec.hostListOptions,
+        examples: [("martlet amqp channels", "find the worker that holds messages")]
     ) { arguments in
         try arguments.printList(
-            path("channels", arguments), .field("name"), .field("user"), .field("vhost"), .field("consumer_count", "CONSUMERS"),
-            .field("prefetch_count", "PREFETCH"), .field("global_prefetch_count", "GLOBAL"),
-            .field("messages_unacknowledged", "UNACKED"), .field("confirm"), .field("messages_unconfirmed", "UNCONFIRMED"))
+            path("channels", arguments: arguments), .field("name"), .field("user"), .field("vhost"),
+            .field("consumer_count", heading: "CONSUMERS"),
+            .field("prefetch_count", heading: "PREFETCH"), .field("global_prefetch_count", heading: "GLOBAL"),
+            .field("messages_unacknowledged", heading: "UNACKED"), .field("confirm"),
+            .field("messages_unconfirmed", heading: "UNCONFIRMED"))
     }
 
     static let consumers = CommandSpec(
@@ -38,9 +44,11 @@ enum AmqpClients {
         examples: [("martlet amqp consumers -p shop", "print those of one virtual host")]
     ) { arguments in
         try arguments.printList(
-            ["consumers"] + arguments.chosenHost, .field("queue.name", "QUEUE", key: "queue"),
-            .field("queue.vhost", "VHOST", key: "vhost"), .field("consumer_tag", "TAG"), .field("prefetch_count", "PREFETCH"),
-            .field("ack_required", "ACKS"), .field("active"), .field("channel_details.name", "CHANNEL", key: "channel"))
+            ["consumers"] + arguments.hostFilter, .field("queue.name", heading: "QUEUE", key: "queue"),
+            .field("queue.vhost", heading: "VHOST", key: "vhost"), .field("consumer_tag", heading: "TAG"),
+            .field("prefetch_count", heading: "PREFETCH"),
+            .field("ack_required", heading: "ACKS"), .field("active"),
+            .field("channel_details.name", heading: "CHANNEL", key: "channel"))
     }
 
     static let close = CommandSpec(
@@ -50,9 +58,9 @@ enum AmqpClients {
             delivered again. Most clients connect again at once.
             """,
         options: [
-            OptionSpec("--user", value: "NAME", "Close those of this user."), OptionSpec("--all", "Close all."),
-            OptionSpec("-p", "--vhost", value: "NAME", "Only those of this virtual host."),
-            OptionSpec("--reason", value: "TEXT", "What the clients are told."), CommandSpec.yesOption,
+            OptionSpec("--user", value: "NAME", help: "Close those of this user."), OptionSpec("--all", "Close all."),
+            OptionSpec("-p", "--vhost", value: "NAME", help: "Only those of this virtual host."),
+            OptionSpec("--reason", value: "TEXT", help: "What the clients are told."), CommandSpec.yesOption,
         ],
         examples: [
             ("martlet amqp close 10.0.0.7:51234", "close one connection"),
@@ -60,33 +68,37 @@ enum AmqpClients {
         ], run: runClose)
 
     @Sendable private static func runClose(_ arguments: Arguments) throws {
-        let (words, user) = (arguments.positional, arguments.value("--user"))
-        guard words.isEmpty == (user != nil || arguments.has("--all")) else {
+        let requestedNames = arguments.positional
+        let user = arguments.value("--user")
+        guard requestedNames.isEmpty == (user != nil || arguments.has("--all")) else {
             throw UsageError(description: "expected either names of connections, or --user or --all")
         }
         let session = try Session(arguments)
-        let open = try session.fetch(path("connections", arguments)).items.filter { user == nil || $0.text(of: "user") == user }
+        let open = try session.fetch(path("connections", arguments: arguments)).items.filter {
+            user == nil || $0.text(of: "user") == user
+        }
         var names = open.map { $0.text(of: "name") }
-        if !words.isEmpty {
-            names = try words.flatMap { [names] word in
+        if !requestedNames.isEmpty {
+            names = try requestedNames.flatMap { [names] word in
                 let found = names.filter { $0 == word || $0.hasPrefix(word + " -> ") }
                 guard found.isEmpty else { return found }
-                throw Failure("there is no connection '\(word.printable)'; martlet amqp connections lists them", .notFound)
+                throw Failure(
+                    "there is no connection '\(word.printable)'; martlet amqp connections lists them", code: .notFound)
             }
         } else if !names.isEmpty {
-            try arguments.confirm("Close \(counted(names.count, "connection"))?")
+            try arguments.confirm("Close \(counted(names.count, singular: "connection"))?")
         }
         var closedCount = 0
         for name in names {
             let reason = arguments.value("--reason") ?? "closed by martlet amqp close"
             do {
-                try session.send(.delete, ["connections", name], query: [("reason", reason)])
+                try session.send(.delete, path: ["connections", name], query: [("reason", reason)])
                 closedCount += 1
             } catch let failure as Failure where failure.code == .notFound {
-                // Its client has closed it meanwhile.
+                // The client has already closed the connection.
                 continue
             }
         }
-        session.printDiagnostic("closed \(counted(closedCount, "connection"))")
+        session.printDiagnostic("closed \(counted(closedCount, singular: "connection"))")
     }
 }

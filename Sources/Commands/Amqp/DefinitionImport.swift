@@ -1,4 +1,5 @@
-// `martlet amqp import`: asks a broker what a file of definitions would do, prints this plan, and sends the file in small parts.
+// `martlet amqp import`: gets a dry-run plan for a definitions file from a broker, prints it, and imports the file in
+// batches.
 
 import AdminClient
 import Basics
@@ -22,29 +23,33 @@ struct DefinitionImport {
             file with several, only that one is taken, with its users.
             """,
         options: [
-            OptionSpec("-p", "--vhost", value: "NAME", "Import into this virtual host only."),
+            OptionSpec("-p", "--vhost", value: "NAME", help: "Import into this virtual host only."),
             OptionSpec("--dry-run", "Print the plan, and change nothing."),
             OptionSpec("--strict", "Fail, and change nothing, if anything would be skipped."),
-            OptionSpec("-v", "--verbose", "Print every step of the plan."), CommandSpec.yesOption, CommandSpec.outputOption,
+            OptionSpec("-v", "--verbose", "Print every step of the plan."), CommandSpec.yesOption,
+            CommandSpec.outputOption,
         ],
         examples: [
             ("martlet amqp import definitions.json --dry-run", "see what has no counterpart"),
-            ("rabbitmqctl export_definitions - | martlet amqp import - -y", "copy all definitions of a running RabbitMQ"),
+            (
+                "rabbitmqctl export_definitions - | martlet amqp import - -y",
+                "copy all definitions of a running RabbitMQ"
+            ),
         ]
     ) { arguments in
         var job = try DefinitionImport(arguments)
         try job.run()
     }
 
-    /// Objects in one request, and in one that only asks for the plan.
-    private static let partMax = 100
-    private static let plannedMax = 500
-    /// Steps of a list that are printed although they have nothing to say.
-    private static let plainStepsMax = 20
+    /// The maximum number of objects per import request.
+    private static let maxImportBatchSize = 100
+    private static let maxPlanBatchSize = 500
+    /// The maximum number of `create` steps without a note that are printed per list.
+    private static let maxPlainSteps = 20
 
     private struct Step {
         let list: String
-        /// The place in its list; negative if it has none.
+        /// The object's index in its list; negative if the file does not list it.
         var index = -1
         var host = ""
         var name = ""
@@ -52,7 +57,7 @@ struct DefinitionImport {
         var note = ""
         var line: Int?
 
-        var isDue: Bool { action == "create" || action == "change" }
+        var isChange: Bool { action == "create" || action == "change" }
     }
 
     private let arguments: Arguments
@@ -65,7 +70,7 @@ struct DefinitionImport {
         self.arguments = arguments
         isJson = try arguments.wantsJson()
         file = try DefinitionFile(path: arguments.only("FILE"), host: arguments.value("-p"))
-        session = try Session(arguments, usualTimeout: .seconds(60))
+        session = try Session(arguments, defaultTimeout: .seconds(60))
     }
 
     private func count(_ action: String) -> Int { steps.count { $0.action == action } }
@@ -73,19 +78,22 @@ struct DefinitionImport {
     private mutating func run() throws {
         for note in file.notes { session.printDiagnostic(note) }
         steps = try plan() + file.unknownKeys.map { Step(list: $0.name, note: $0.note, line: $0.line) }
-        let (dueCount, skippedCount) = (steps.count(where: \.isDue), count("skip"))
+        let changeCount = steps.count(where: \.isChange)
+        let skippedCount = count("skip")
         let isRefused = skippedCount > 0 && arguments.has("--strict")
-        let endsWithPlan = isRefused || dueCount == 0 || arguments.has("--dry-run")
+        let endsWithPlan = isRefused || changeCount == 0 || arguments.has("--dry-run")
         if !isJson { try printPlan() } else if endsWithPlan { try printSteps(steps) }
-        if isRefused { throw Failure("\(counted(skippedCount, "definition")) would be skipped; nothing was changed") }
+        if isRefused {
+            throw Failure("\(counted(skippedCount, singular: "definition")) would be skipped; nothing was changed")
+        }
         let skipped = skippedCount == 0 ? "" : "; \(skippedCount) skipped"
         guard !endsWithPlan else {
             session.printDiagnostic(
-                "\(dueCount == 0 ? "nothing" : "\(dueCount)") to create or change\(skipped); nothing was changed")
+                "\(changeCount == 0 ? "nothing" : "\(changeCount)") to create or change\(skipped); nothing was changed")
             return
         }
         try arguments.confirm("Create \(count("create")) and change \(count("change")) definitions?")
-        try carryOut()
+        try applyPlan()
         let failed = steps.filter { $0.action == "fail" }
         if isJson || !failed.isEmpty { try printSteps(isJson ? steps : failed, after: "\n") }
         let summary = "created \(count("create")) and changed \(count("change")) definitions\(skipped)"
@@ -93,17 +101,21 @@ struct DefinitionImport {
         session.printDiagnostic(summary)
     }
 
-    /// A part of the bindings goes with the exchanges and queues that it names, so that the broker knows whether they will be there.
+    /// Requests the plan. Each batch of bindings includes the exchanges and queues it references, so the broker knows
+    /// that they will exist.
     private func plan() throws -> [Step] {
-        var (found, usedHosts) = ([Step](), [Step]())
+        var found: [Step] = []
+        var usedHosts: [Step] = []
         for list in DefinitionFile.listNames {
             let objects = file.lists[list] ?? []
-            for start in stride(from: 0, to: objects.count, by: DefinitionImport.plannedMax) {
-                let part = Array(objects[start...].prefix(DefinitionImport.plannedMax))
-                for var step in try send((list == "bindings" ? file.ends(of: part) : [:]).merging([list: part]) { $1 }, "plan") {
+            for start in stride(from: 0, to: objects.count, by: DefinitionImport.maxPlanBatchSize) {
+                let batch = Array(objects[start...].prefix(DefinitionImport.maxPlanBatchSize))
+                for var step in try send(
+                    (list == "bindings" ? file.endpoints(of: batch) : [:]).merging([list: batch]) { $1 }, mode: "plan")
+                {
                     if step.index < 0, !usedHosts.contains(where: { $0.name == step.name }) { usedHosts.append(step) }
                     guard step.list == list, step.index >= 0 else { continue }
-                    (step.line, step.index) = (file.line(of: list, start + step.index), start + step.index)
+                    (step.line, step.index) = (file.line(of: list, index: start + step.index), start + step.index)
                     found.append(step)
                 }
             }
@@ -112,46 +124,53 @@ struct DefinitionImport {
         return usedHosts.filter { !named.contains($0.name) } + found
     }
 
-    private func send(_ lists: [String: [JsonValue]], _ mode: String) throws -> [Step] {
+    private func send(_ lists: [String: [JsonValue]], mode: String) throws -> [Step] {
         let path = ["definitions"] + (file.target.map { [$0] } ?? [])
-        return try session.send(.post, path, file.body(lists), query: [(mode, "true")]).items.map { row in
-            let (list, index) = (row.text(of: "list"), Int(row["index"]?.integer ?? -1))
+        return try session.send(.post, path: path, fields: file.body(lists), query: [(mode, "true")]).items.map { row in
+            let list = row.text(of: "list")
+            let index = Int(row["index"]?.integer ?? -1)
             return Step(
-                list: list, index: index, host: row.text(of: "vhost"), name: row.text(of: "name"), action: row.text(of: "action"),
+                list: list, index: index, host: row.text(of: "vhost"), name: row.text(of: "name"),
+                action: row.text(of: "action"),
                 note: row.text(of: "note"))
         }
     }
 
-    /// A virtual host that the file only uses is made with the first part that needs it.
-    private mutating func carryOut() throws {
-        let due = steps.indices.filter { steps[$0].isDue && steps[$0].index >= 0 }
+    /// Applies the plan. A virtual host that is referenced but not defined is created by the first batch that needs it.
+    private mutating func applyPlan() throws {
+        let due = steps.indices.filter { steps[$0].isChange && steps[$0].index >= 0 }
         var rest = due[...]
         while let first = rest.first {
             let list = steps[first].list
-            let part = Array(rest.prefix(DefinitionImport.partMax).prefix { steps[$0].list == list })
-            let (objects, doneCount) = (file.lists[list] ?? [], due.count - rest.count)
+            let batch = Array(rest.prefix(DefinitionImport.maxImportBatchSize).prefix { steps[$0].list == list })
+            let objects = file.lists[list] ?? []
+            let doneCount = due.count - rest.count
             let results: [Step]
             do {
-                results = try send([list: part.map { objects[steps[$0].index] }], "report")
+                results = try send([list: batch.map { objects[steps[$0].index] }], mode: "report")
             } catch {
-                Diagnostics.print("stopped after \(doneCount) of \(due.count) steps; run the command again to do the rest")
+                Diagnostics.print(
+                    "stopped after \(doneCount) of \(due.count) steps; run the command again to do the rest")
                 throw error
             }
-            // What the plan has allowed may contradict an earlier part, or need one that has failed.
+            // A planned step can still conflict with an earlier batch, or depend on a step that failed.
             for result in results where result.action == "fail" || result.action == "skip" {
                 let planned = steps.firstIndex { $0.list == result.list && $0.index < 0 && $0.name == result.name }
-                guard let place = part.indices.contains(result.index) ? part[result.index] : planned else { continue }
-                (steps[place].action, steps[place].note) = ("fail", result.note)
+                guard let place = batch.indices.contains(result.index) ? batch[result.index] : planned else { continue }
+                steps[place].action = "fail"
+                steps[place].note = result.note
             }
-            rest = rest.dropFirst(part.count)
-            let reached = doneCount + part.count
-            if reached / 1000 > doneCount / 1000 { session.printDiagnostic("\(reached) of \(due.count) steps are done") }
+            rest = rest.dropFirst(batch.count)
+            let reached = doneCount + batch.count
+            if reached / 1000 > doneCount / 1000 {
+                session.printDiagnostic("\(reached) of \(due.count) steps are done")
+            }
         }
     }
 
     // MARK: Output
 
-    /// What needs attention comes last, where it stays on the screen.
+    /// Prints skipped definitions last, so they stay on the screen.
     private func printPlan() throws {
         var plainCounts: [String: Int] = [:]
         let shown = steps.filter { step in
@@ -159,17 +178,19 @@ struct DefinitionImport {
             guard step.action != "ignore" else { return false }
             guard step.note.isEmpty, step.action == "create" else { return !step.note.isEmpty }
             plainCounts[step.list, default: 0] += 1
-            return plainCounts[step.list, default: 0] <= DefinitionImport.plainStepsMax
+            return plainCounts[step.list, default: 0] <= DefinitionImport.maxPlainSteps
         }
         let actions = ["create", "change", "keep", "ignore", "skip"]
         var table = TextTable()
         table.headings = ["LIST"] + actions.map { $0.uppercased() }
         for list in steps.map(\.list) where !table.rows.contains(where: { $0[0] == list }) {
-            table.rows.append([list] + actions.map { action in "\(steps.count { $0.list == list && $0.action == action })" })
+            table.rows.append(
+                [list] + actions.map { action in "\(steps.count { $0.list == list && $0.action == action })" })
         }
         try TextTable.printText(table.text(withHeadings: true))
-        let hiddenCount = plainCounts.values.reduce(0) { $0 + max(0, $1 - DefinitionImport.plainStepsMax) }
-        let (skipped, others) = (shown.filter { $0.action == "skip" }, shown.filter { $0.action != "skip" })
+        let hiddenCount = plainCounts.values.reduce(0) { $0 + max(0, $1 - DefinitionImport.maxPlainSteps) }
+        let skipped = shown.filter { $0.action == "skip" }
+        let others = shown.filter { $0.action != "skip" }
         if !others.isEmpty { try printSteps(others, after: "\n") }
         if hiddenCount > 0 { try TextTable.printText("and \(hiddenCount) more to create; -v prints all\n") }
         if !skipped.isEmpty { try printSteps(skipped, after: "\nNot imported:\n") }
@@ -179,11 +200,12 @@ struct DefinitionImport {
         func orDash(_ text: String) -> String { text.isEmpty ? "-" : text }
         if !isJson { try TextTable.printText(heading) }
         try Listing(
-            rows, .both("ACTION", "action") { .string($0.action) }, .both("LIST", "list") { .string($0.list) },
-            .both("VHOST", "vhost", { .string($0.host) }, cell: { orDash($0.host) }),
-            .both("NAME", "name", { .string($0.name) }, cell: { orDash($0.name) }),
-            .both("LINE", "line") { .optional($0.line.map(Int64.init)) },
-            .both("NOTE", "note", { .string($0.note) }, cell: { orDash($0.note) })
+            rows, .both("ACTION", key: "action") { .string($0.action) },
+            .both("LIST", key: "list") { .string($0.list) },
+            .both("VHOST", key: "vhost", value: { .string($0.host) }, cell: { orDash($0.host) }),
+            .both("NAME", key: "name", value: { .string($0.name) }, cell: { orDash($0.name) }),
+            .both("LINE", key: "line") { .optional($0.line.map(Int64.init)) },
+            .both("NOTE", key: "note", value: { .string($0.note) }, cell: { orDash($0.note) })
         ).print(arguments)
     }
 }

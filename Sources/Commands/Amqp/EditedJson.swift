@@ -1,44 +1,49 @@
-// JSON as people keep it: with comments, commas before closing brackets, and lines of a program's other output before it.
-// All these become blanks, so that each byte keeps its position for messages.
+// Parses hand-edited JSON, allowing comments, trailing commas and leading lines of other program output. These are
+// replaced with spaces, so byte positions in error messages stay correct.
 
 import Basics
 import Bytes
 import CommandKit
 
-struct EditedJson {
+struct LenientJson {
     private let name: String
     private let source: [UInt8]
     /// The position of the first byte of each line.
     private let lineStarts: [Int]
 
-    /// `name` is that of the file in messages.
+    /// `name` is the file name used in error messages.
     init(_ text: String, name: String) {
         let bytes = Array(text.utf8)
-        (self.name, source) = (name, bytes)
+        self.name = name
+        source = bytes
         let ends = bytes.indices.filter { bytes[$0] == 10 || bytes[$0] == 13 && !bytes[($0 + 1)...].starts(with: [10]) }
         lineStarts = [0] + ends.map { $0 + 1 }
     }
 
     func read() throws -> JsonValue {
-        let plain = try plainBytes()
+        let plain = try strictJsonBytes()
         do throws(JsonError) {
             return try JsonReader.read(ByteSlice(plain))
         } catch {
-            // The reader is behind the line end that it has found in a string.
+            // The parser has already consumed the newline that it found inside a string.
             if error.reason.contains("control character"), [10, 13].contains(source[error.position - 1]) {
                 throw failure("invalid JSON: a string has no closing quote", at: error.position - 1)
             }
-            guard error.position < source.count else { throw failure("invalid JSON: the file ends too early", at: source.count) }
+            guard error.position < source.count else {
+                throw failure("invalid JSON: the file ends too early", at: source.count)
+            }
             let rest = String(decoding: source[error.position...].prefix(4), as: UTF8.self)
-            // The reader expects the closing bracket wherever it finds no comma.
-            let reason = ["'}' is missing", "']' is missing"].contains(error.reason) ? "',' or \(error.reason)" : error.reason
+            // The parser reports a missing comma as a missing closing bracket.
+            let reason =
+                ["'}' is missing", "']' is missing"].contains(error.reason) ? "',' or \(error.reason)" : error.reason
             throw failure("invalid JSON: \(reason) before \(rest.prefix(1).printable)", at: error.position)
         }
     }
 
-    /// Returns the number of the line, from 1 on.
+    /// Returns the 1-based line number.
     func line(at position: Int) -> Int {
-        var (low, high) = (0, lineStarts.count)
+        var low = 0
+        var high = lineStarts.count
         while high - low > 1 {
             let middle = (low + high) / 2
             if lineStarts[middle] <= position { low = middle } else { high = middle }
@@ -49,18 +54,19 @@ struct EditedJson {
     func failure(_ reason: String, at position: Int) -> Failure {
         let number = line(at: position)
         let column = source[lineStarts[number - 1]..<position].count { $0 & 0xc0 != 0x80 } + 1
-        return Failure("\(name), line \(number), column \(column): \(reason)", .usage)
+        return Failure("\(name), line \(number), column \(column): \(reason)", code: .usage)
     }
 
-    private func plainBytes() throws -> [UInt8] {
-        var (plain, position) = (source, 0)
-        // The last byte that counts, and the position of a comma that has only a value before it.
+    private func strictJsonBytes() throws -> [UInt8] {
+        var plain = source
+        var position = 0
+        // The last significant byte, and the position of a possible trailing comma.
         var (previous, comma): (UInt8?, Int?)
         while position < source.count {
             let byte = source[position]
             if byte == 32 || byte == 9 || byte == 10 || byte == 13 {
                 position += 1
-            } else if let end = try endOfFiller(at: position, isFirst: previous == nil) {
+            } else if let end = try endOfIgnorableText(at: position, isFirst: previous == nil) {
                 for index in position..<end { plain[index] = 32 }
                 position = end
             } else {
@@ -74,9 +80,10 @@ struct EditedJson {
         return plain
     }
 
-    /// Returns the end of what begins at `position` and is no part of the JSON.
-    private func endOfFiller(at position: Int, isFirst: Bool) throws -> Int? {
-        let (byte, rest) = (source[position], source[position...])
+    /// Returns the end of the comment or other ignorable text at `position`, or nil if JSON starts there.
+    private func endOfIgnorableText(at position: Int, isFirst: Bool) throws -> Int? {
+        let byte = source[position]
+        let rest = source[position...]
         guard isFirst || byte == UInt8(ascii: "/") || byte == UInt8(ascii: "#") || byte == 0xc2 else { return nil }
         if rest.starts(with: "/*".utf8) {
             guard let end = rest.dropFirst(2).indices.first(where: { source[$0...].starts(with: "*/".utf8) }) else {
@@ -84,7 +91,7 @@ struct EditedJson {
             }
             return end + 2
         }
-        // Pages of the web indent by spaces that do not break.
+        // Text copied from web pages is often indented with non-breaking spaces.
         if rest.starts(with: "\u{a0}".utf8) { return position + 2 }
         guard rest.starts(with: "//".utf8) || byte == UInt8(ascii: "#") || isFirst && !"{[\"".utf8.contains(byte) else {
             return nil
@@ -92,7 +99,7 @@ struct EditedJson {
         return rest.firstIndex { $0 == 10 || $0 == 13 } ?? source.count
     }
 
-    /// A string ends with its line at the latest, where the reader finds the mistake.
+    /// An unterminated string ends at the newline, where the parser will report the error.
     private func endOfString(at start: Int) -> Int {
         var position = start + 1
         while position < source.count, source[position] != UInt8(ascii: "\""), source[position] != 10 {

@@ -1,4 +1,5 @@
-// Sends the input of a command as messages of AMQP, one after the other: to an exchange, or to a queue by the default exchange.
+// Publishes a command's input as AMQP messages, one at a time, to an exchange or, through the default exchange, to a
+// queue.
 
 import AdminClient
 import Basics
@@ -11,24 +12,30 @@ import RecordCommands
 import Records
 
 final class MessageSender {
-    /// In Base64 it must fit into a request.
-    private static let bodyMax = 512 << 10
+    /// The Base64-encoded body must fit in one request.
+    private static let maxBody = 512 << 10
     static let propertyOption = OptionSpec(
-        "--set", value: "NAME=VALUE", "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
+        "--set", value: "NAME=VALUE",
+        help: "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
 
     let session: Session
     private let arguments: Arguments
-    private let maker: RecordMaker
+    private let maker: InputRecordParser
     private let exchange: String
-    /// It replaces the keys of the input.
+    /// If set, overrides the routing keys of the input.
     private let queue: String?
     private var properties = ["delivery_mode": "2"]
     private var sentCount = 0
     private var unroutedCount = 0
 
-    init(_ arguments: Arguments, _ session: Session, exchange: String = ExchangeCommand.defaultName, queue: String? = nil) throws {
-        (self.arguments, self.session, self.exchange, self.queue) = (arguments, session, exchange, queue)
-        maker = try arguments.recordMaker()
+    init(_ arguments: Arguments, session: Session, exchange: String = ExchangeCommand.defaultName, queue: String? = nil)
+        throws
+    {
+        self.arguments = arguments
+        self.session = session
+        self.exchange = exchange
+        self.queue = queue
+        maker = try arguments.recordParser()
         for text in arguments.all("--set") {
             let name = Arguments.key(in: text).replacing("-", with: "_")
             guard ManagementCall.propertyNames.contains(name), text.contains("=") else {
@@ -40,24 +47,28 @@ final class MessageSender {
     }
 
     func run() throws {
-        let (files, lineFiles) = (arguments.positional.dropFirst(), arguments.all("--lines"))
+        let files = arguments.positional.dropFirst()
+        let lineFiles = arguments.all("--lines")
         do {
             for path in files.isEmpty && lineFiles.isEmpty ? ["-"] : lineFiles { try sendLines(of: path) }
             for path in files { try sendFile(path) }
         } catch {
-            if sentCount > 0 { Diagnostics.print("sent \(counted(sentCount, "message")) before the error") }
+            if sentCount > 0 { Diagnostics.print("sent \(counted(sentCount, singular: "message")) before the error") }
             throw error
         }
         guard unroutedCount == 0 else {
             let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellWord) shows its bindings" : ""
-            throw Failure("\(unroutedCount) of \(counted(sentCount, "message")) reached no queue\(remedy)")
+            throw Failure("\(unroutedCount) of \(counted(sentCount, singular: "message")) reached no queue\(remedy)")
         }
-        if StandardStream.error.isTerminal { session.printDiagnostic("sent \(counted(sentCount, "message"))") }
+        if StandardStream.error.isTerminal {
+            session.printDiagnostic("sent \(counted(sentCount, singular: "message"))")
+        }
     }
 
     private func sendLines(of path: String) throws {
         let source =
-            path == "-" ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
+            path == "-"
+            ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
         var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: try arguments.delimiter())
         var number = 0
         while let lines = try blocks.next() {
@@ -70,30 +81,40 @@ final class MessageSender {
 
     private func sendFile(_ path: String) throws {
         let content = try Failure.reading(path) { () throws(FileError) in
-            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.bodyMax)
+            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.maxBody)
         }
         guard let content else { throw Failure("\(path.printable): a message may have 512 KiB") }
-        try send(maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content, from: path.printable)
+        try send(
+            maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content,
+            from: path.printable)
     }
 
-    private func send(_ input: ByteSlice, from place: String) throws {
+    private func send(_ input: ByteSlice, from location: String) throws {
         let made: ProducerRecord?
-        do { made = try maker.record(input) } catch { throw Failure("\(place): \(error)") }
+        do { made = try maker.record(input) } catch { throw Failure("\(location): \(error)") }
         guard let record = made else { return }
         let body = record.value ?? .empty
-        guard body.count <= MessageSender.bodyMax else { throw Failure("\(place): a message may have 512 KiB") }
-        guard let key = queue ?? (record.key ?? .empty).validString else { throw Failure("\(place): a routing key must be UTF-8") }
+        guard body.count <= MessageSender.maxBody else { throw Failure("\(location): a message may have 512 KiB") }
+        guard let key = queue ?? (record.key ?? .empty).validString else {
+            throw Failure("\(location): a routing key must be UTF-8")
+        }
         let headers = record.headers.map { ($0.key, Json.optional($0.value?.string)) }
-        var table = properties.map { ($0.key, Json.string($0.value)) } + (headers.isEmpty ? [] : [("headers", .object(headers))])
-        // The header means the same as in a log.
-        if properties["expiration"] == nil, let age = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string {
+        var table =
+            properties.map { ($0.key, Json.string($0.value)) }
+            + (headers.isEmpty ? [] : [("headers", .object(headers))])
+        // Give the TTL header the same effect as when producing to a topic.
+        if properties["expiration"] == nil,
+            let age = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string
+        {
             table.append(("expiration", .string(TimeExpression.duration(age).map { "\($0.wholeMilliseconds)" } ?? age)))
         }
         let fields: [(String, Json)] = [
-            ("routing_key", .string(key)), ("properties", .object(table)), ("payload", .string(Base64.encode(body.array))),
+            ("routing_key", .string(key)), ("properties", .object(table)),
+            ("payload", .string(Base64.encode(body.array))),
             ("payload_encoding", .string("base64")),
         ]
-        let response = try session.send(.post, ["exchanges", arguments.virtualHost, exchange, "publish"], fields)
+        let response = try session.send(
+            .post, path: ["exchanges", arguments.virtualHost, exchange, "publish"], fields: fields)
         sentCount += 1
         if case .bool(false) = response["routed"] { unroutedCount += 1 }
     }

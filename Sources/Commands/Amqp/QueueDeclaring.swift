@@ -1,4 +1,4 @@
-// `martlet queue declare`: makes a queue as a client of AMQP does.
+// `martlet queue declare`: creates a queue with AMQP `queue.declare` semantics.
 
 import AdminClient
 import Basics
@@ -8,17 +8,20 @@ import CommandKit
 import Configuration
 import WireProtocol
 
-enum QueueDeclaring {
+enum QueueDeclareCommand {
     static let types = ["classic", "quorum", "stream"]
 
     private static let options = [
-        OptionSpec("--type", value: "TYPE", choices: types, "classic, quorum or stream. Default: that of the virtual host."),
+        OptionSpec(
+            "--type", value: "TYPE", choices: types,
+            help: "classic, quorum or stream. Default: that of the virtual host."),
         CommandSpec.argumentOption, OptionSpec("--auto-delete", "Delete it when its last consumer has gone."),
         OptionSpec("--transient", "Declare it as not durable, for clients that do so."), CommandSpec.hostOption,
     ]
 
     static let spec = CommandSpec(
-        name: "declare", summary: "Create queues with the arguments of AMQP, unless they are there.", arguments: "QUEUE…",
+        name: "declare", summary: "Create queues with the arguments of AMQP, unless they are there.",
+        arguments: "QUEUE…",
         details: """
             A client that declares the queue, too, must name the same type and arguments; so must this command if the queue exists. With
             an option from --tries on it is martlet queue create, which does not go together with the options before.
@@ -26,20 +29,25 @@ enum QueueDeclaring {
         options: options + QueueCreation.spec.options,
         examples: [
             ("martlet queue declare jobs --type quorum --arg x-delivery-limit=5", "declare a quorum queue"),
-            ("martlet queue declare -p shop 'late orders' --arg x-message-ttl=60000", "declare one whose messages expire"),
+            (
+                "martlet queue declare -p shop 'late orders' --arg x-message-ttl=60000",
+                "declare one whose messages expire"
+            ),
         ], run: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws {
-        _ = try arguments.required(0, "QUEUE")
-        let own = options.map { $0.names[0] }.first(where: arguments.has)
+        _ = try arguments.required(0, name: "QUEUE")
+        let amqpOption = options.map { $0.names[0] }.first(where: arguments.has)
         let areTopics = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
-        let other = QueueCreation.spec.options.map { $0.names[0] }.first {
-            arguments.has($0) && ($0 != "--if-not-exists" || own == nil && areTopics)
+        let createOption = QueueCreation.spec.options.map { $0.names[0] }.first {
+            arguments.has($0) && ($0 != "--if-not-exists" || amqpOption == nil && areTopics)
         }
-        if let own, let other {
-            throw UsageError(description: "\(other) does not go with \(own); use --arg, such as --arg x-max-length=1000")
+        if let amqpOption, let createOption {
+            throw UsageError(
+                description:
+                    "\(createOption) does not go with \(amqpOption); use --arg, such as --arg x-max-length=1000")
         }
-        guard other == nil else {
+        guard createOption == nil else {
             return try QueueCreation(arguments).run()
         }
         var table = try arguments.amqpArguments()
@@ -56,9 +64,9 @@ enum QueueDeclaring {
         }
         for name in arguments.positional {
             do {
-                try session.send(.put, ["queues", arguments.virtualHost, name], fields)
-            } catch let failure as Failure where failure.code == .unauthorised && own == nil {
-                // The rights on its topic and its group suffice for a plain queue.
+                try session.send(.put, path: ["queues", arguments.virtualHost, name], fields: fields)
+            } catch let failure as Failure where failure.code == .unauthorized && amqpOption == nil {
+                // A plain queue can be created with only topic and group permissions.
                 return try QueueCreation(arguments).run()
             }
             session.printDiagnostic("declared queue \(name.printable)")

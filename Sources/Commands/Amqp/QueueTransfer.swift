@@ -1,4 +1,5 @@
-// Takes messages out of a queue by the management API: `martlet queue move`, and `get` where no share group can do it.
+// Consumes messages through the management API, for `martlet queue move` and for `martlet queue get` when a share group
+// cannot be used.
 
 import AdminClient
 import Basics
@@ -15,25 +16,30 @@ enum QueueTransfer {
             the destination has stored it; after a failure some may be in both.
             """,
         options: [
-            OptionSpec("-n", "--max-messages", "--count", value: "N", "Move at most N messages. Default: all."),
+            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Move at most N messages. Default: all."),
             CommandSpec.hostOption,
         ],
         examples: [("martlet queue move failed jobs -n 100", "try a hundred dead letters again")], run: runMove)
 
     @Sendable private static func runMove(_ arguments: Arguments) throws {
         try arguments.requireAtMost(2)
-        let path = ["queues", arguments.virtualHost, try arguments.required(0, "SOURCE")]
-        let destination = try arguments.required(1, "DESTINATION")
-        let (most, session) = (try arguments.int("-n", in: 1...Int.max) ?? .max, try Session(arguments, usualTimeout: .seconds(30)))
-        // Messages that come back, as dead letters do, must not keep the command running.
-        let wanted = min(most, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? most))
+        let path = ["queues", arguments.virtualHost, try arguments.required(0, name: "SOURCE")]
+        let destination = try arguments.required(1, name: "DESTINATION")
+        let limit = try arguments.int("-n", in: 1...Int.max) ?? .max
+        let session = try Session(arguments, defaultTimeout: .seconds(30))
+        // Stop at the initial queue depth, so messages that return (by dead-lettering, for example) cannot keep the
+        // command running.
+        let wanted = min(limit, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
         var movedCount = 0
         defer {
-            if movedCount > 0 { session.printDiagnostic("moved \(counted(movedCount, "message")) to \(destination.printable)") }
+            if movedCount > 0 {
+                session.printDiagnostic("moved \(counted(movedCount, singular: "message")) to \(destination.printable)")
+            }
         }
         while movedCount < wanted {
             let result = try session.send(
-                .post, path + ["move"], [("destination", .string(destination)), ("count", .int(wanted - movedCount))])
+                .post, path: path + ["move"],
+                fields: [("destination", .string(destination)), ("count", .int(wanted - movedCount))])
             movedCount += Int(result["moved"]?.integer ?? 0)
             guard result["moved"]?.integer ?? 0 > 0, result["remaining"]?.integer ?? 0 > 0 else { break }
         }
@@ -41,45 +47,55 @@ enum QueueTransfer {
     }
 
     /// Prints at most `count` messages of `queue`.
-    static func get(_ count: Int, of queue: FoundQueue, _ arguments: Arguments, _ session: Session) throws {
-        let (format, isJson, keeps) = (try arguments.recordFormat(), try arguments.wantsJson(), arguments.has("--requeue"))
-        // A format that cannot be filled fails before a message is taken.
-        _ = try format.parts.map { try bytes(of: $0, .null, queue, format) }
+    static func get(_ count: Int, of queue: ResolvedQueue, arguments: Arguments, session: Session) throws {
+        let format = try arguments.recordFormat()
+        let isJson = try arguments.wantsJson()
+        let requeues = arguments.has("--requeue")
+        // Reject an unsupported format before consuming a message.
+        _ = try format.parts.map { try bytes(of: $0, message: .null, queue: queue, format: format) }
         let output = Output()
-        var (takenCount, hasMore) = (0, true)
+        var takenCount = 0
+        var hasMore = true
         while takenCount < count, hasMore {
-            // A message is done before it is printed, so that only one is lost if that fails.
+            // Messages are acknowledged before they are printed. Fetch one at a time, so a failed write loses at most
+            // one.
             let fields: [(String, Json)] = [
-                ("count", .int(keeps ? count : 1)), ("ackmode", .string(keeps ? "ack_requeue_true" : "ack_requeue_false")),
+                ("count", .int(requeues ? count : 1)),
+                ("ackmode", .string(requeues ? "ack_requeue_true" : "ack_requeue_false")),
             ]
-            let messages = try session.send(.post, queue.path + ["get"], fields).items
+            let messages = try session.send(.post, path: queue.path + ["get"], fields: fields).items
             for message in messages {
                 guard !isJson else {
                     let text = line(message)
                     try output.write((format.isForTerminal ? text.printable : text) + "\n")
                     continue
                 }
-                for part in format.parts { try output.write(bytes: bytes(of: part, message, queue, format)) }
+                for part in format.parts {
+                    try output.write(bytes: bytes(of: part, message: message, queue: queue, format: format))
+                }
             }
             try output.flush()
             takenCount += messages.count
             hasMore = messages.last?["message_count"]?.integer ?? 0 > 0
-            // Another request would get the same messages.
-            guard keeps else { continue }
+            // With `--requeue`, another request would return the same messages.
+            guard requeues else { continue }
             if hasMore, takenCount < count { session.printDiagnostic("--requeue shows at most 1000 messages or 4 MiB") }
             break
         }
         if takenCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
     }
 
-    /// The fields for key and value are those of a record, so that `publish --input json` reads them.
+    /// Formats a message as JSON with the key and value fields of a record, so `publish --input json` can read it.
     private static func line(_ message: JsonValue) -> String {
         let value = message.text(of: "payload_encoding") == "base64" ? "value_base64" : "value"
-        let names = [("key", "routing_key"), (value, "payload")] + ["exchange", "redelivered", "properties"].map { ($0, $0) }
+        let names =
+            [("key", "routing_key"), (value, "payload")] + ["exchange", "redelivered", "properties"].map { ($0, $0) }
         return Json.object(names.map { ($0.0, Json(message[$0.1] ?? .null)) }).text
     }
 
-    private static func bytes(of part: RecordFormat.Part, _ message: JsonValue, _ queue: FoundQueue, _ format: RecordFormat) throws
+    private static func bytes(
+        of part: RecordFormat.Part, message: JsonValue, queue: ResolvedQueue, format: RecordFormat
+    ) throws
         -> [UInt8]
     {
         func shown(_ bytes: [UInt8], _ encoding: RecordFormat.Encoding = .plain) -> [UInt8] {
@@ -95,14 +111,18 @@ enum QueueTransfer {
         case .key(let encoding): return shown(Array(message.text(of: "routing_key").utf8), encoding)
         case .value(let encoding):
             let payload = Array(message.text(of: "payload").utf8)
-            return shown(message.text(of: "payload_encoding") == "base64" ? Base64.decode(payload) ?? [] : payload, encoding)
+            return shown(
+                message.text(of: "payload_encoding") == "base64" ? Base64.decode(payload) ?? [] : payload, encoding)
         case .headers:
-            let pairs = (message["properties"]?["headers"]?.namedValues ?? []).map { "\($0.name)=\(Json($0.value).cell)" }
+            let pairs = (message["properties"]?["headers"]?.namedValues ?? []).map {
+                "\($0.name)=\(Json($0.value).cell)"
+            }
             return shown(Array(pairs.joined(separator: ",").utf8))
         case .keyCount: return Array("\(message.text(of: "routing_key").utf8.count)".utf8)
         case .valueCount: return Array(message.text(of: "payload_bytes").utf8)
         case .time, .partition, .offset, .timestamp, .timestampType, .date:
-            throw UsageError(description: "-f: with --requeue, and for a temporary queue, there are only %t, %k, %s, %h, %K and %S")
+            throw UsageError(
+                description: "-f: with --requeue, and for a temporary queue, there are only %t, %k, %s, %h, %K and %S")
         }
     }
 }

@@ -1,66 +1,79 @@
-// The commands of rabbitmqctl, rabbitmqadmin and their kin, and those that do their work here.
+// Maps commands of rabbitmqctl, rabbitmqadmin and related tools to their Martlet equivalents.
 
 enum RabbitTools {
-    /// Each tool, with what stands for it if its command is unknown.
+    /// The fallback Martlet command for each tool, suggested when the subcommand is unknown.
     private static let tools = [
         "rabbitmqctl": "amqp", "rabbitmqadmin": "amqp", "rabbitmq-diagnostics": "doctor", "rabbitmq-queues": "queue",
         "rabbitmq-streams": "queue", "rabbitmq-server": "broker", "rabbitmq-upgrade": "cluster drain",
     ]
 
-    /// Our command, and theirs with blanks between them. Two words of rabbitmqadmin are joined by an underscore, in either order.
+    /// Each Martlet command with its space-separated RabbitMQ equivalents. Two-word rabbitmqadmin commands are joined
+    /// by an underscore and match in either order.
     private static let table: [(command: String, names: String)] = [
-        ("queue list", "list_queues list_unresponsive_queues list_streams"), ("queue declare", "declare_queue declare_stream"),
+        ("queue list", "list_queues list_unresponsive_queues list_streams"),
+        ("queue declare", "declare_queue declare_stream"),
         ("queue describe", "quorum_status stream_status show_queue"), ("queue purge", "purge_queue"),
         ("queue delete", "delete_queue delete_stream"), ("queue get --requeue", "peek get_messages"),
         ("queue bind", "declare_binding"), ("queue unbind", "delete_binding"), ("exchange list", "list_exchanges"),
-        ("exchange describe", "list_bindings"), ("exchange declare", "declare_exchange"), ("exchange delete", "delete_exchange"),
-        ("exchange bind", "bind_exchange"), ("exchange unbind", "unbind_exchange"), ("exchange publish", "publish_message"),
-        ("amqp vhost add", "add_vhost declare_vhost update_vhost_metadata set_vhost_tags"), ("amqp vhost list", "list_vhosts"),
+        ("exchange describe", "list_bindings"), ("exchange declare", "declare_exchange"),
+        ("exchange delete", "delete_exchange"),
+        ("exchange bind", "bind_exchange"), ("exchange unbind", "unbind_exchange"),
+        ("exchange publish", "publish_message"),
+        ("amqp vhost add", "add_vhost declare_vhost update_vhost_metadata set_vhost_tags"),
+        ("amqp vhost list", "list_vhosts"),
         ("amqp vhost delete", "delete_vhost"), ("amqp user set", "add_user declare_user change_password"),
         ("amqp user set --tags", "set_user_tags"), ("amqp user set --no-password", "clear_password"),
         ("amqp user list", "list_users"), ("amqp user delete", "delete_user"),
         ("amqp rights set", "set_permissions set_permissions_globally declare_permission"),
         ("amqp rights list", "list_permissions list_user_permissions"),
         ("amqp rights delete", "clear_permissions delete_permission"),
-        ("amqp rights set --exchange", "set_topic_permissions"), ("amqp rights delete --topics", "clear_topic_permissions"),
+        ("amqp rights set --exchange", "set_topic_permissions"),
+        ("amqp rights delete --topics", "clear_topic_permissions"),
         ("amqp rights list --topics", "list_topic_permissions list_user_topic_permissions"),
         ("amqp policy set", "set_policy declare_policy"), ("amqp policy list", "list_policies"),
         ("amqp policy delete", "clear_policy delete_policy"),
         ("amqp policy set --operator", "set_operator_policy declare_operator_policy"),
         ("amqp policy list --operator", "list_operator_policies"),
         ("amqp policy delete --operator", "clear_operator_policy delete_operator_policy"),
-        ("amqp connections", "list_connections"), ("amqp channels", "list_channels"), ("amqp consumers", "list_consumers"),
+        ("amqp connections", "list_connections"), ("amqp channels", "list_channels"),
+        ("amqp consumers", "list_consumers"),
         ("amqp close", "close_connection"), ("amqp close --all", "close_all_connections"),
         ("amqp close --user", "close_all_user_connections"), ("amqp export", "export_definitions"),
-        ("amqp import", "import_definitions"), ("cluster status", "cluster_status show_overview"), ("cluster nodes", "list_nodes"),
-        ("cluster health", "node_health_check health_check check_running check_alarms check_local_alarms await_startup"),
+        ("amqp import", "import_definitions"), ("cluster status", "cluster_status show_overview"),
+        ("cluster nodes", "list_nodes"),
+        (
+            "cluster health",
+            "node_health_check health_check check_running check_alarms check_local_alarms await_startup"
+        ),
         ("cluster health", "check_port_connectivity check_virtual_hosts is_running check_if_node_is_quorum_critical"),
         ("cluster decommission", "forget_cluster_node"),
         ("cluster reassign", "add_member delete_member add_replica delete_replica"),
     ]
 
-    /// Words that mean something only behind the name of a tool.
-    private static let plainWords = [
+    /// Subcommands that are recognized only after a tool name.
+    private static let toolSubcommands = [
         "status": "cluster status", "ping": "cluster health", "alarms": "cluster health", "report": "doctor",
-        "environment": "config check", "drain": "cluster drain", "rebalance": "cluster elect", "grow": "cluster reassign",
-        "shrink": "cluster drain --replicas", "publish": "exchange publish", "get": "queue get", "export": "amqp export",
+        "environment": "config check", "drain": "cluster drain", "rebalance": "cluster elect",
+        "grow": "cluster reassign",
+        "shrink": "cluster drain --replicas", "publish": "exchange publish", "get": "queue get",
+        "export": "amqp export",
         "import": "amqp import",
     ]
 
-    /// Returns the command that does the work of `words`, which may begin with a tool or with one of our commands for AMQP.
-    static func replacement(for words: [String]) -> String? {
-        let words = words.map { $0.hasSuffix(".bat") ? String($0.dropLast(4)) : $0 }
-        let tool = words.prefix(2).lazy.compactMap { tools[$0] }.first
+    /// Returns the Martlet equivalent of `tokens`, which may start with a RabbitMQ tool name or a Martlet AMQP command.
+    static func replacement(for tokens: [String]) -> String? {
+        let tokens = tokens.map { $0.hasSuffix(".bat") ? String($0.dropLast(4)) : $0 }
+        let tool = tokens.prefix(2).lazy.compactMap { tools[$0] }.first
         // Options and their values may stand between a tool and its command.
-        let isOurs = ["amqp", "queue", "exchange"].contains(words.first)
-        let rest = tool != nil ? Array(words.dropFirst()) : Array(words.dropFirst(isOurs ? 1 : 0).prefix(2))
+        let isOurs = ["amqp", "queue", "exchange"].contains(tokens.first)
+        let rest = tool != nil ? Array(tokens.dropFirst()) : Array(tokens.dropFirst(isOurs ? 1 : 0).prefix(2))
         for (word, next) in zip(rest, rest.dropFirst() + [""]) {
             for name in [word, "\(word)_\(next)", "\(next)_\(word)"].map(singular) {
                 let found = table.first { $0.names.split(separator: " ").contains { singular(String($0)) == name } }
                 if let found, tool != nil || name.contains("_") { return found.command }
             }
             guard tool != nil else { return nil }
-            if let command = plainWords[word] { return command }
+            if let command = toolSubcommands[word] { return command }
         }
         return tool
     }

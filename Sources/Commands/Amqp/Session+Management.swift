@@ -1,4 +1,4 @@
-// What the commands of AMQP share: requests of the management API, the option for the virtual host, and lists of its objects.
+// Helpers shared by the AMQP commands: management API requests, the virtual host option, and list output.
 
 import AdminClient
 import Basics
@@ -9,7 +9,7 @@ import WireProtocol
 
 extension Session {
     /// Returns the object or the list at `path`.
-    func fetch(_ path: [String]) throws -> JsonValue { try send(.get, path) }
+    func fetch(_ path: [String]) throws -> JsonValue { try send(.get, path: path) }
 
     /// Returns nil if there is no such object.
     func find(_ path: [String]) throws -> JsonValue? {
@@ -22,17 +22,17 @@ extension Session {
 
     @discardableResult
     func send(
-        _ method: ManagementCall.Method, _ path: [String], _ fields: [(String, Json)]? = nil,
+        _ method: ManagementCall.Method, path: [String], fields: [(String, Json)]? = nil,
         query: [(name: String, value: String)] = []
     ) throws -> JsonValue {
-        // The path would name the list instead of one of its objects.
+        // With an empty name, the path would address the whole collection.
         guard !path.contains("") else { throw UsageError(description: "a name is empty") }
-        let call = ManagementCall(method, path, query: query, body: fields.map(Json.object))
+        let call = ManagementCall(method, path: path, query: query, body: fields.map(Json.object))
         do throws(ClientError) {
             return try manage(call)
         } catch {
             var failure = Failure(error)
-            // The reason says all; the code is only Kafka's nearest one.
+            // Show only the reason; the code is just the closest Kafka error code.
             if case .refused(let code, let reason) = error, [.invalidRequest, .resourceNotFound].contains(code) {
                 failure.description = reason.printable
             }
@@ -42,20 +42,22 @@ extension Session {
 }
 
 extension CommandSpec {
-    static let hostOption = OptionSpec("-p", "--vhost", value: "NAME", "The virtual host. Default: /.")
+    static let hostOption = OptionSpec("-p", "--vhost", value: "NAME", help: "The virtual host. Default: /.")
     static let argumentOption = OptionSpec(
-        "--arg", "--argument", value: "KEY=VALUE", #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
+        "--arg", "--argument", value: "KEY=VALUE",
+        help: #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
     )
-    static let hostListOptions = [OptionSpec("-p", "--vhost", value: "NAME", "Only this virtual host. Default: all.")] + listOptions
+    static let hostListOptions =
+        [OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host. Default: all.")] + listOptions
 }
 
 extension Arguments {
     var virtualHost: String { value("-p") ?? "/" }
-    /// For a question that names a queue or an exchange.
+    /// The suffix for confirmation prompts about a queue or exchange.
     var inHost: String { " in the virtual host \(virtualHost.printable)" }
 
     /// The part of a path that narrows a list to the virtual host of `-p`.
-    var chosenHost: [String] { Array(all("-p").suffix(1)) }
+    var hostFilter: [String] { Array(all("-p").suffix(1)) }
 
     /// Returns the values of `--arg`.
     func amqpArguments() throws(UsageError) -> [(String, Json)] {
@@ -73,7 +75,7 @@ extension Arguments {
         return fields
     }
 
-    /// Prints the list at `path`, and returns the exit code.
+    /// Fetches and prints the list at `path`.
     func printList(_ path: [String], _ columns: Listing<JsonValue>.Column...) throws {
         _ = try wantsJson()
         try Listing(Session(self).fetch(path).items, columns: columns).print(self)
@@ -81,16 +83,18 @@ extension Arguments {
 }
 
 extension Listing.Column where Row == JsonValue {
-    /// Dots in `path` lead into objects. The heading is the name in capitals, unless one is given.
-    static func field(_ path: String, _ heading: String? = nil, key: String? = nil) -> Self {
+    /// A column for a JSON field. Dots in `path` select nested fields. The heading defaults to the uppercased path.
+    static func field(_ path: String, heading: String? = nil, key: String? = nil) -> Self {
         let value = { (row: JsonValue) in Json(path.split(separator: ".").reduce(row) { $0[String($1)] ?? .null }) }
-        return .both(heading ?? path.uppercased().replacing("_", with: "-"), key ?? path, value) { value($0).filledCell }
+        return .both(heading ?? path.uppercased().replacing("_", with: "-"), key: key ?? path, value: value) {
+            value($0).nonEmptyCell
+        }
     }
 }
 
 extension Json {
-    /// An empty text is two quotes, so that the columns of a table can be counted.
-    var filledCell: String { cell.isEmpty ? #""""# : cell }
+    /// Shows an empty string as `""`, so every table row has the same number of fields.
+    var nonEmptyCell: String { cell.isEmpty ? #""""# : cell }
 }
 
 extension JsonValue {

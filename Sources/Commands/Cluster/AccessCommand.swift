@@ -1,34 +1,37 @@
-// `martlet acl …`: who may do what. This file has the options; `AccessChanges`, `AccessListing` and `AccessExplanation` have the
-// commands.
+// `martlet acl …`: manages ACLs. This file parses the shared options; extensions define the subcommands.
 
 import Access
 import Basics
 package import CommandKit
 
-package enum AccessCommand {
+package enum AclCommand {
     package static let spec = CommandSpec(
         name: "acl", aliases: ["acls"], summary: "Create, list and delete access rules, and explain them.",
         subcommands: [add, list, remove, explain])
 
     static let operationOption = OptionSpec(
         "--operation", value: "NAME,…",
-        "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, or all.")
+        help:
+            "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, or all."
+    )
     static let hostOption = OptionSpec(
-        "--host", value: "ADDRESS", "Only for clients at this address, such as 10.1.2.3, or in this network, such as 10.0.0.0/8.")
+        "--host", value: "ADDRESS",
+        help: "Only for clients at this address, such as 10.1.2.3, or in this network, such as 10.0.0.0/8.")
     static let resourceOptions = [
-        OptionSpec("--topic", value: "NAME", "A topic; 'orders*' stands for all that begin so, and '*' for all."),
-        OptionSpec("--group", value: "NAME", "A consumer group, in the same way."),
-        OptionSpec("--transactional-id", value: "NAME", "The transactional id of a producer, in the same way."),
+        OptionSpec("--topic", value: "NAME", help: "A topic; 'orders*' stands for all that begin so, and '*' for all."),
+        OptionSpec("--group", value: "NAME", help: "A consumer group, in the same way."),
+        OptionSpec("--transactional-id", value: "NAME", help: "The transactional id of a producer, in the same way."),
         OptionSpec("--cluster", "The cluster itself: its nodes, users and rules."),
-        OptionSpec("--delegation-token", value: "ID", "A delegation token."),
-        OptionSpec("--user-principal", value: "USER", "A user for whom others make delegation tokens."),
+        OptionSpec("--delegation-token", value: "ID", help: "A delegation token."),
+        OptionSpec("--user-principal", value: "USER", help: "A user for whom others make delegation tokens."),
         OptionSpec(
             "--resource-pattern-type", value: "TYPE", choices: ["literal", "prefixed"],
-            "How names are compared; 'orders*' is the same as orders with prefixed."),
+            help: "How names are compared; 'orders*' is the same as orders with prefixed."),
     ]
-    static let programOptions = [
+    static let roleOptions = [
         OptionSpec(
-            "--producer", "All that a producer needs: to write to the topics, to create them, and to use the transactional id."),
+            "--producer",
+            "All that a producer needs: to write to the topics, to create them, and to use the transactional id."),
         OptionSpec("--consumer", "All that a consumer needs: to read the topics, as a member of the group."),
     ]
 
@@ -40,8 +43,8 @@ package enum AccessCommand {
         return principal
     }
 
-    /// Returns a name as the command line has it, such as `describe-configs` for DESCRIBE_CONFIGS.
-    static func word(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: "-") }
+    /// Returns the command-line spelling of a name, such as `describe-configs` for DESCRIBE_CONFIGS.
+    static func cliName(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: "-") }
 
     /// One resource, or all resources whose names begin with the name of `resource`.
     struct ResourcePattern {
@@ -50,7 +53,7 @@ package enum AccessCommand {
     }
 
     /// The resources that the options name.
-    static func subjects(_ arguments: Arguments) throws(UsageError) -> [ResourcePattern] {
+    static func resourcePatterns(_ arguments: Arguments) throws(UsageError) -> [ResourcePattern] {
         let types: [(String, ResourceType)] = [
             ("--topic", .topic), ("--group", .group), ("--transactional-id", .transactionalId),
             ("--delegation-token", .delegationToken),
@@ -59,53 +62,61 @@ package enum AccessCommand {
         guard let pattern = PatternType(kind) else {
             throw UsageError(description: "--resource-pattern-type \(kind): expected literal or prefixed")
         }
-        var subjects: [ResourcePattern] = []
+        var resourcePatterns: [ResourcePattern] = []
         for (option, type) in types {
             for name in arguments.all(option) {
                 guard !name.isEmpty else { throw UsageError(description: "\(option) needs a name, or '*' for all") }
                 let isPrefix = name.count > 1 && name.hasSuffix("*")
-                subjects.append(
+                resourcePatterns.append(
                     ResourcePattern(
-                        resource: Resource(type, isPrefix ? String(name.dropLast()) : name), pattern: isPrefix ? .prefixed : pattern
+                        resource: Resource(type, name: isPrefix ? String(name.dropLast()) : name),
+                        pattern: isPrefix ? .prefixed : pattern
                     ))
             }
         }
         for user in arguments.all("--user-principal") {
-            let resource = Resource(.user, try principal(user).description)
-            subjects.append(ResourcePattern(resource: resource, pattern: .literal))
+            let resource = Resource(.user, name: try principal(user).description)
+            resourcePatterns.append(ResourcePattern(resource: resource, pattern: .literal))
         }
-        if arguments.has("--cluster") { subjects.append(ResourcePattern(resource: .cluster, pattern: .literal)) }
-        return subjects
+        if arguments.has("--cluster") {
+            resourcePatterns.append(ResourcePattern(resource: .cluster, pattern: .literal))
+        }
+        return resourcePatterns
     }
 
     // MARK: Operations
 
-    /// Throws if a program would not work with rules for these resources alone.
-    static func checkPrograms(_ arguments: Arguments) throws(UsageError) {
-        for (program, needs) in [("--producer", ["--topic"]), ("--consumer", ["--topic", "--group"])] where arguments.has(program) {
+    /// Throws if `--producer` or `--consumer` is given without the resources that the role needs.
+    static func validateRoleOptions(_ arguments: Arguments) throws(UsageError) {
+        for (role, needs) in [("--producer", ["--topic"]), ("--consumer", ["--topic", "--group"])]
+        where arguments.has(role) {
             if let missing = needs.first(where: { !arguments.has($0) }) {
-                throw UsageError(description: "\(program) needs \(missing) NAME")
+                throw UsageError(description: "\(role) needs \(missing) NAME")
             }
         }
     }
 
-    /// The operations for a type of resource that `--operation`, `--producer` and `--consumer` ask for, each once.
+    /// Returns the distinct operations that `--operation`, `--producer` and `--consumer` select for a resource type.
     static func operations(_ arguments: Arguments, for type: ResourceType) throws(UsageError) -> [AccessOperation] {
         var operations: [AccessOperation] = []
         for name in arguments.all("--operation").flatMap({ $0.split(separator: ",") }) {
-            let known = (type.operations + [.all]).map(word).joined(separator: ", ")
-            guard let operation = AccessOperation(String(name)), operation == .all || type.operations.contains(operation) else {
-                throw UsageError(description: "--operation \(name): a rule for a \(word(type)) can have \(known)")
+            let known = (type.operations + [.all]).map(cliName).joined(separator: ", ")
+            guard let operation = AccessOperation(String(name)),
+                operation == .all || type.operations.contains(operation)
+            else {
+                throw UsageError(description: "--operation \(name): a rule for a \(cliName(type)) can have \(known)")
             }
             operations.append(operation)
         }
-        if arguments.has("--producer") { operations += producing[type] ?? [] }
-        if arguments.has("--consumer") { operations += consuming[type] ?? [] }
+        if arguments.has("--producer") { operations += producerOperations[type] ?? [] }
+        if arguments.has("--consumer") { operations += consumerOperations[type] ?? [] }
         return operations.enumerated().filter { operations.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
 
-    private static let producing: [ResourceType: [AccessOperation]] = [
+    private static let producerOperations: [ResourceType: [AccessOperation]] = [
         .topic: [.write, .describe, .create], .transactionalId: [.write, .describe],
     ]
-    private static let consuming: [ResourceType: [AccessOperation]] = [.topic: [.read, .describe], .group: [.read]]
+    private static let consumerOperations: [ResourceType: [AccessOperation]] = [
+        .topic: [.read, .describe], .group: [.read],
+    ]
 }

@@ -7,14 +7,14 @@ import Bytes
 import Client
 import CommandKit
 
-extension AccessCommand {
+extension AclCommand {
     static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List access rules.",
         details:
             "With the name of a topic, group or other resource: all rules that count for it, also those for prefixes and for all names.",
         options: [
-            OptionSpec("--principal", value: "USER", "Only rules that name this user."),
-            OptionSpec("--permission", value: "KIND", choices: ["allow", "deny"], "Only rules of this kind."),
+            OptionSpec("--principal", value: "USER", help: "Only rules that name this user."),
+            OptionSpec("--permission", value: "KIND", choices: ["allow", "deny"], help: "Only rules of this kind."),
             operationOption,
         ] + resourceOptions + CommandSpec.listOptions,
         examples: [
@@ -23,8 +23,10 @@ extension AccessCommand {
         ], run: runList)
 
     private static func filter(_ arguments: Arguments) throws -> AccessFilter {
-        let subjects = try subjects(arguments)
-        guard subjects.count <= 1 else { throw UsageError(description: "expected one topic, group or other resource at a time") }
+        let subjects = try resourcePatterns(arguments)
+        guard subjects.count <= 1 else {
+            throw UsageError(description: "expected one topic, group or other resource at a time")
+        }
         let kind = arguments.value("--permission")
         guard kind == nil || kind.flatMap({ Permission($0) }) != nil else {
             throw UsageError(description: "--permission \(kind ?? ""): expected allow or deny")
@@ -39,28 +41,34 @@ extension AccessCommand {
 
     @Sendable private static func runList(_ arguments: Arguments) throws {
         let filter = try filter(arguments)
-        let words = arguments.all("--operation").flatMap { $0.split(separator: ",") }
-        let operations = try words.map { name throws(UsageError) in
+        let operationNames = arguments.all("--operation").flatMap { $0.split(separator: ",") }
+        let operations = try operationNames.map { name throws(UsageError) in
             guard let operation = AccessOperation(String(name)) else {
-                let known = AccessOperation.allCases.map(word).joined(separator: ", ")
+                let known = AccessOperation.allCases.map(cliName).joined(separator: ", ")
                 throw UsageError(description: "--operation \(name): expected one of \(known)")
             }
             return operation
         }
         _ = try arguments.wantsJson()
-        var rules = try Session(arguments).admin { $0.listRules(filter, completion: $1) }
+        var rules = try Session(arguments).admin { $0.listAcls(filter, completion: $1) }
         if !operations.isEmpty { rules.removeAll { !operations.contains($0.operation) } }
         try listing(rules).print(arguments)
     }
 
-    /// JSON has the names of Kafka.
+    /// JSON output uses Kafka's spelling of the names.
     static func listing(_ rules: [AccessRule]) -> Listing<AccessRule> {
         Listing(
-            rules, .both("PERMISSION", "permission", { .string($0.permission.name) }, cell: { word($0.permission) }),
-            .both("PRINCIPAL", "principal") { .string("\($0.principal)") },
-            .both("OPERATION", "operation", { .string($0.operation.name) }, cell: { word($0.operation) }),
-            .both("RESOURCE", "resource_type", { .string($0.type.name) }, cell: { word($0.type) }),
-            .both("NAME", "resource", { .string($0.name) }, cell: { $0.name + ($0.pattern == .prefixed ? "*" : "") }),
-            .json("pattern") { .string($0.pattern.name) }, .both("HOST", "host") { .string($0.host) })
+            rules,
+            .both(
+                "PERMISSION", key: "permission", value: { .string($0.permission.name) },
+                cell: { cliName($0.permission) }),
+            .both("PRINCIPAL", key: "principal") { .string("\($0.principal)") },
+            .both(
+                "OPERATION", key: "operation", value: { .string($0.operation.name) }, cell: { cliName($0.operation) }),
+            .both("RESOURCE", key: "resource_type", value: { .string($0.type.name) }, cell: { cliName($0.type) }),
+            .both(
+                "NAME", key: "resource", value: { .string($0.name) },
+                cell: { $0.name + ($0.pattern == .prefixed ? "*" : "") }),
+            .json("pattern") { .string($0.pattern.name) }, .both("HOST", key: "host") { .string($0.host) })
     }
 }

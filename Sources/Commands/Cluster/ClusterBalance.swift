@@ -1,4 +1,4 @@
-// `martlet cluster balance`: prints what the balance of the active controller sees and plans.
+// `martlet cluster balance`: prints the broker load and the planned moves reported by the active controller's balancer.
 
 import AdminClient
 import Balance
@@ -28,19 +28,23 @@ enum ClusterBalance {
         let found: BalanceReport? = try session.admin { $0.describeBalance(completion: $1) }
         guard let report = found else {
             throw Failure(
-                "no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions")
+                "no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions"
+            )
         }
-        if wantsJson { try json(report).print() } else { try print(report, arguments) }
+        if wantsJson { try json(report).print() } else { try print(report, arguments: arguments) }
     }
 
     private static func listing(_ moves: [BalanceMove]) -> Listing<BalanceMove> {
         Listing(
-            moves, .both("TOPIC", "topic") { .string($0.partition.topic) },
-            .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("MOVE", "kind") { .string($0.kind.rawValue) }, .both("FROM", "from") { .int($0.from.rawValue) },
-            .both("TO", "to") { .int($0.to.rawValue) },
-            .both("SIZE", "bytes", { .int($0.bytes) }, cell: { $0.kind == .leader ? "-" : size($0.bytes) }),
-            .both("REASON", "reason", { .string($0.reason.rawValue) }, cell: { "\($0.reason.rawValue): \($0.explanation)" }),
+            moves, .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("MOVE", key: "kind") { .string($0.kind.rawValue) },
+            .both("FROM", key: "from") { .int($0.from.rawValue) },
+            .both("TO", key: "to") { .int($0.to.rawValue) },
+            .both("SIZE", key: "bytes", value: { .int($0.bytes) }, cell: { $0.kind == .leader ? "-" : size($0.bytes) }),
+            .both(
+                "REASON", key: "reason", value: { .string($0.reason.rawValue) },
+                cell: { "\($0.reason.rawValue): \($0.explanation)" }),
             .json("explanation") { .string($0.explanation) })
     }
 
@@ -52,24 +56,27 @@ enum ClusterBalance {
             ])
         }
         func change(_ broker: BalanceReport.Broker, _ text: (BalanceReport.Load) -> String) -> String {
-            let (now, planned) = (text(broker.now), text(broker.planned))
+            let now = text(broker.now)
+            let planned = text(broker.planned)
             return now == planned || report.state == .paused ? now : "\(now) -> \(planned)"
         }
         return Listing(
-            report.brokers, .both("BROKER", "node") { .int($0.id.rawValue) }, .both("RACK", "rack") { .optional($0.rack) },
-            .both("STATE", "state") { .string($0.state) },
+            report.brokers, .both("BROKER", key: "node") { .int($0.id.rawValue) },
+            .both("RACK", key: "rack") { .optional($0.rack) },
+            .both("STATE", key: "state") { .string($0.state) },
             .both(
-                "CAPACITY", "capacity", { $0.capacity > 0 ? .int($0.capacity) : .null },
+                "CAPACITY", key: "capacity", value: { $0.capacity > 0 ? .int($0.capacity) : .null },
                 cell: { $0.capacity > 0 ? size($0.capacity) : "-" }),
             .table("USED") { broker in change(broker) { BalanceReport.percent($0.bytes, of: broker.capacity) } },
-            .table("REPLICAS") { change($0) { "\($0.replicas)" } }, .table("LEADERS") { change($0) { "\($0.leaders)" } },
+            .table("REPLICAS") { change($0) { "\($0.replicas)" } },
+            .table("LEADERS") { change($0) { "\($0.leaders)" } },
             .table("TRAFFIC") { change($0) { size($0.traffic) + "/s" } }, .json("now") { load($0.now) },
             .json("planned") { load($0.planned) })
     }
 
-    // MARK: For people
+    // MARK: Table output
 
-    private static func print(_ report: BalanceReport, _ arguments: Arguments) throws {
+    private static func print(_ report: BalanceReport, arguments: Arguments) throws {
         if !report.brokers.isEmpty {
             try brokers(report).print(arguments)
             try TextTable.printText("\n")
@@ -78,12 +85,12 @@ enum ClusterBalance {
             try listing(report.copies + report.moves).print(arguments)
             try TextTable.printText("\n")
         }
-        try TextTable.printText(closingLines(report).map { $0.printable + "\n" }.joined())
+        try TextTable.printText(summaryLines(report).map { $0.printable + "\n" }.joined())
     }
 
     private static func size(_ bytes: Int) -> String { ByteSize.text(Int64(bytes)) }
 
-    private static func closingLines(_ report: BalanceReport) -> [String] {
+    private static func summaryLines(_ report: BalanceReport) -> [String] {
         var lines = report.obstacles.map { "\($0.partition) cannot move: \($0.reason)" }
         if report.obstacleCount > lines.count { lines.append("\(report.obstacleCount - lines.count) more cannot move") }
         lines.append(report.summary)
@@ -98,12 +105,13 @@ enum ClusterBalance {
         return lines
     }
 
-    // MARK: For programs
+    // MARK: JSON output
 
     private static func json(_ report: BalanceReport) -> Json {
         let stuck = report.obstacles.map {
             Json.object([
-                ("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)), ("reason", .string($0.reason)),
+                ("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)),
+                ("reason", .string($0.reason)),
             ])
         }
         let cost = Json.object([
@@ -112,7 +120,8 @@ enum ClusterBalance {
         ])
         return .object([
             ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),
-            ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers(report).objects)),
+            ("reason", report.reason.isEmpty ? .null : .string(report.reason)),
+            ("brokers", .array(brokers(report).objects)),
             ("copies", .array(listing(report.copies).objects)), ("moves", .array(listing(report.moves).objects)),
             ("partial", .bool(report.isPartial)),
             ("stuck", .array(stuck)), ("stuckCount", .int(report.obstacleCount)), ("cost", cost),

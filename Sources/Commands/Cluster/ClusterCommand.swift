@@ -12,8 +12,8 @@ package enum ClusterCommand {
         subcommands: [
             ClusterHealth.status, ClusterHealth.health, ClusterNodes.spec, quorum, metricsSpec, ClusterBalance.spec,
             ClusterReassign.spec,
-            ClusterElect.spec, ClusterDrain.drain, ClusterDrain.decommission, SettingsOwner.cluster.settings,
-            SettingsOwner.cluster.set, SettingsOwner.cluster.unset, ClusterRestore.spec,
+            ClusterElect.spec, ClusterDrain.drain, ClusterDrain.decommission, SettingsCommand.cluster.settings,
+            SettingsCommand.cluster.set, SettingsCommand.cluster.unset, ClusterRestore.spec,
         ])
 
     private static let metricsSpec = CommandSpec(
@@ -21,7 +21,7 @@ package enum ClusterCommand {
         details: "With names, prints only the metrics whose names contain one of them.",
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("--node", value: "ID", "Print the metrics of this broker. Default: all brokers."),
+            OptionSpec("--node", value: "ID", help: "Print the metrics of this broker. Default: all brokers."),
         ],
         examples: [
             ("martlet cluster metrics unsynced", "print how much data is not synced, and since when"),
@@ -35,20 +35,20 @@ package enum ClusterCommand {
         let session = try Session(arguments)
         let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
         if let wanted, !cluster.brokers.contains(where: { $0.id == wanted }) {
-            throw Failure("broker \(wanted) does not exist or is not running", .notFound)
+            throw Failure("broker \(wanted) does not exist or is not running", code: .notFound)
         }
         let nodes = wanted.map { [$0] } ?? cluster.brokers.map(\.id).sorted()
         var metrics: [(node: NodeId, name: String, value: String)] = []
         for node in nodes {
             let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.metrics(node), completion: $1) }
-            for entry in entries where isWanted(entry.name, arguments.positional) {
+            for entry in entries where isWanted(entry.name, parts: arguments.positional) {
                 metrics.append((node, entry.name, entry.value ?? "0"))
             }
         }
         try Listing(
             metrics,
-            .both("NODE", "node") { .int($0.node.rawValue) }, .both("METRIC", "name") { .string($0.name) },
-            .both("VALUE", "value") { .number($0.value) }
+            .both("NODE", key: "node") { .int($0.node.rawValue) }, .both("METRIC", key: "name") { .string($0.name) },
+            .both("VALUE", key: "value") { .number($0.value) }
         ).print(arguments)
     }
 
@@ -63,10 +63,13 @@ package enum ClusterCommand {
         let quorum: QuorumDescription = try session.admin { $0.describeQuorum(completion: $1) }
         try Listing(
             quorum.replicas,
-            .both("NODE", "node") { .int($0.node.rawValue) }, .json("directory") { .string($0.directory.description) },
-            .both("ROLE", "role") { .string(role($0, quorum)) }, .table("EPOCH") { _ in "\(quorum.epoch)" },
-            .both("END", "end") { .number("\($0.end)") },
-            .both("LAG", "lag") { .number("\(quorum.lag($0))") }, .table("DIRECTORY", \.directory.description)
+            .both("NODE", key: "node") { .int($0.node.rawValue) },
+            .json("directory") { .string($0.directory.description) },
+            .both("ROLE", key: "role") { .string(role($0, quorum: quorum)) },
+            .table("EPOCH") { _ in "\(quorum.epoch)" },
+            .both("END", key: "end") { .number("\($0.end)") },
+            .both("LAG", key: "lag") { .number("\(quorum.lag($0))") },
+            .table("DIRECTORY", cell: \.directory.description)
         ).print(arguments) {
             .object([
                 ("leader", .int(quorum.leader.rawValue)), ("epoch", .int(quorum.epoch.rawValue)),
@@ -75,12 +78,12 @@ package enum ClusterCommand {
         }
     }
 
-    private static func role(_ replica: QuorumDescription.Replica, _ quorum: QuorumDescription) -> String {
+    private static func role(_ replica: QuorumDescription.Replica, quorum: QuorumDescription) -> String {
         if replica.node == quorum.leader { return "leader" }
         return replica.isVoter ? "follower" : "observer"
     }
 
-    private static func isWanted(_ name: String, _ parts: [String]) -> Bool {
+    private static func isWanted(_ name: String, parts: [String]) -> Bool {
         parts.isEmpty || parts.contains { name.contains($0) }
     }
 }

@@ -1,7 +1,7 @@
 // `martlet cluster drain` and `decommission`: move leaders and replicas away from a broker, and unregister it.
 //
-// A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no preferred
-// election gives it the leadership back.
+// A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no
+// preferred election gives it the leadership back.
 
 import AdminClient
 import Balance
@@ -41,7 +41,8 @@ enum ClusterDrain {
             """,
         options: [OptionSpec("--cancel", "Keep the broker and let it get new replicas again.")] + PlannedMoves.options,
         examples: [
-            ("martlet cluster decommission 4", "print the plan"), ("martlet cluster decommission 4 --execute", "remove the broker"),
+            ("martlet cluster decommission 4", "print the plan"),
+            ("martlet cluster decommission 4 --execute", "remove the broker"),
             ("martlet cluster decommission 4 --cancel", "keep the broker"),
         ],
         run: runDecommission)
@@ -52,13 +53,13 @@ enum ClusterDrain {
         let session = try Session(arguments)
         let state = try ClusterState(session)
         try state.requireBroker(broker)
-        guard !arguments.has("--cancel") else { return try cancelDrain(broker, session, arguments) }
+        guard !arguments.has("--cancel") else { return try cancelDrain(broker, session: session, arguments: arguments) }
         var plan = try state.plan(session)
         arguments.has("--replicas") ? plan.moveReplicas(from: broker) : plan.moveLeaders(from: broker)
         let moves = PlannedMoves(plan: plan)
-        guard try moves.show(session, arguments) else { return }
-        try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session)
-        guard try moves.execute(session, arguments) else { return }
+        guard try moves.show(session, arguments: arguments) else { return }
+        try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session: session)
+        guard try moves.execute(session, arguments: arguments) else { return }
         guard try moves.elect(session) else { throw Failure("broker \(broker) still leads some partitions") }
         guard plan.stuck.isEmpty else {
             throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
@@ -66,30 +67,35 @@ enum ClusterDrain {
         session.printDiagnostic("broker \(broker) is drained")
     }
 
-    /// The broker's setting for what the balance keeps away from it.
+    /// The broker setting that stops the balancer from placing leaders or replicas on the broker.
     private static let drainKey = "martlet.balance.drain"
 
-    /// Tells the balance, unless it is off, so that it does not undo the moves.
-    private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, _ session: Session) throws {
+    /// Marks the broker as drained, so the balancer does not undo the moves. Does nothing if the balancer is off.
+    private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, session: Session) throws {
         let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
         if case .failure(let error) = report {
-            session.printDiagnostic("cannot tell whether the balance is on (\(error)); if so, set \(drainKey) for broker \(broker)")
+            session.printDiagnostic(
+                "cannot tell whether the balance is on (\(error)); if so, set \(drainKey) for broker \(broker)")
         }
         guard let mode = (try? report.get())?.mode, mode != .off else { return }
         do {
-            try alter(broker, ConfigChange(drainKey, .set, drain.rawValue), by: .any, session)
+            try alter(
+                broker, change: ConfigChange(drainKey, operation: .set, value: drain.rawValue), by: .any,
+                session: session)
         } catch {
             throw Failure("nothing was changed: the balance would undo it, since \(drainKey) cannot be set: \(error)")
         }
-        session.printDiagnostic("the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
+        session.printDiagnostic(
+            "the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
     }
 
-    private static func cancelDrain(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws {
+    private static func cancelDrain(_ broker: NodeId, session: Session, arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
             return session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
         }
-        try alter(broker, ConfigChange(drainKey, .delete, nil), by: .any, session)
-        session.printDiagnostic("broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
+        try alter(broker, change: ConfigChange(drainKey, operation: .delete, value: nil), by: .any, session: session)
+        session.printDiagnostic(
+            "broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
     }
 
     @Sendable private static func runDecommission(_ arguments: Arguments) throws {
@@ -98,29 +104,33 @@ enum ClusterDrain {
         let session = try Session(arguments)
         let state = try ClusterState(session)
         try state.requireBroker(broker)
-        guard !arguments.has("--cancel") else { return try cancelDecommission(broker, session, arguments) }
+        guard !arguments.has("--cancel") else {
+            return try cancelDecommission(broker, session: session, arguments: arguments)
+        }
         var plan = try state.plan(session)
         plan.moveReplicas(from: broker)
         let moves = PlannedMoves(plan: plan)
-        guard try moves.show(session, arguments) else {
+        guard try moves.show(session, arguments: arguments) else {
             if plan.moves.isEmpty, plan.pending.isEmpty {
                 session.printDiagnostic("broker \(broker) has no replicas; --execute unregisters it")
             }
             return
         }
         guard plan.stuck.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
-        if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session) }
-        guard try moves.execute(session, arguments) else { return }
+        if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session: session) }
+        guard try moves.execute(session, arguments: arguments) else { return }
         try moves.elect(session)
-        guard try moveRemainingReplicas(broker, session, arguments) else { return }
-        // The broker must still run: of two voters, neither can remove the other alone.
-        try removeVoter(broker, session)
-        try awaitStopped(broker, session, try arguments.duration("--wait") ?? .seconds(600))
-        guard try moveRemainingReplicas(broker, session, arguments) else { return }
+        guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
+        // The broker must still be running: in a two-voter quorum, removing a voter needs both.
+        try removeVoter(broker, session: session)
+        try awaitStopped(broker, session: session, waitLimit: try arguments.duration("--wait") ?? .seconds(600))
+        guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
         // The node may have joined the voters again by itself.
-        try removeVoter(broker, session)
+        try removeVoter(broker, session: session)
         // Another broker may get the same id later, and must be neither cordoned nor drained.
-        for key in [cordonKey, drainKey] { try? alter(broker, ConfigChange(key, .delete, nil), by: .any, session) }
+        for key in [cordonKey, drainKey] {
+            try? alter(broker, change: ConfigChange(key, operation: .delete, value: nil), by: .any, session: session)
+        }
         try session.admin { $0.unregister(broker, completion: $1) }
         session.printDiagnostic("broker \(broker) was removed from the cluster")
     }
@@ -129,25 +139,26 @@ enum ClusterDrain {
     private static let cordonKey = "cordoned.log.dirs"
 
     private static func alter(
-        _ broker: NodeId, _ change: ConfigChange, by destination: Destination? = nil, _ session: Session
+        _ broker: NodeId, change: ConfigChange, by destination: Destination? = nil, session: Session
     ) throws {
-        try session.admin { $0.alterConfigs(.broker(broker), [change], by: destination, completion: $1) }
+        try session.admin { $0.alterConfigs(.broker(broker), changes: [change], by: destination, completion: $1) }
     }
 
     /// Removes the cordon of an interrupted decommission.
-    private static func cancelDecommission(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws {
+    private static func cancelDecommission(_ broker: NodeId, session: Session, arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
             return session.printDiagnostic("broker \(broker) would get new replicas again; nothing was changed")
         }
-        try alter(broker, ConfigChange(cordonKey, .delete, nil), by: .any, session)
-        session.printDiagnostic("broker \(broker) gets new replicas again; replicas that were moved away stay on the other brokers")
+        try alter(broker, change: ConfigChange(cordonKey, operation: .delete, value: nil), by: .any, session: session)
+        session.printDiagnostic(
+            "broker \(broker) gets new replicas again; replicas that were moved away stay on the other brokers")
     }
 
-    /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the command
-    /// continues.
-    private static func cordon(_ broker: NodeId, _ session: Session) {
+    /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the
+    /// command continues.
+    private static func cordon(_ broker: NodeId, session: Session) {
         do {
-            try alter(broker, ConfigChange(cordonKey, .set, "*"), session)
+            try alter(broker, change: ConfigChange(cordonKey, operation: .set, value: "*"), session: session)
             session.printDiagnostic("broker \(broker) gets no new replicas from now on; --cancel reverts this")
         } catch {
             Diagnostics.print("broker \(broker) may still get new replicas: \(error)")
@@ -155,7 +166,7 @@ enum ClusterDrain {
     }
 
     /// Moves replicas that the broker got since the plan was made. Returns false if the command does not wait.
-    private static func moveRemainingReplicas(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws -> Bool {
+    private static func moveRemainingReplicas(_ broker: NodeId, session: Session, arguments: Arguments) throws -> Bool {
         while true {
             var plan = try ClusterState(session).plan(session)
             plan.moveReplicas(from: broker)
@@ -164,14 +175,14 @@ enum ClusterDrain {
             }
             guard !plan.moves.isEmpty || !plan.pending.isEmpty else { return true }
             let moves = PlannedMoves(plan: plan)
-            guard try moves.execute(session, arguments) else { return false }
+            guard try moves.execute(session, arguments: arguments) else { return false }
             try moves.elect(session)
             // The next broker that is asked may have older metadata.
             session.wait(.milliseconds(200))
         }
     }
 
-    private static func removeVoter(_ node: NodeId, _ session: Session) throws {
+    private static func removeVoter(_ node: NodeId, session: Session) throws {
         let state = try ClusterState(session)
         guard let quorum = state.quorum else { throw state.noQuorum }
         guard let voter = quorum.voter(node) else { return }
@@ -180,7 +191,8 @@ enum ClusterDrain {
             // Voters without a directory id come from the configuration (controller.quorum.voters).
             guard !error.isUnsupported, voter.directory != .zero else {
                 try state.requireMajority(without: node)
-                return Diagnostics.print("node \(node) is still a voter; remove it from controller.quorum.voters of all nodes")
+                return Diagnostics.print(
+                    "node \(node) is still a voter; remove it from controller.quorum.voters of all nodes")
             }
             // The removal may have succeeded although the response was lost.
             guard let quorum = try ClusterState(session).quorum, quorum.voter(node) == nil else {
@@ -191,7 +203,7 @@ enum ClusterDrain {
     }
 
     /// Waits until the broker is stopped: a running broker would register again.
-    private static func awaitStopped(_ broker: NodeId, _ session: Session, _ waitLimit: Duration) throws {
+    private static func awaitStopped(_ broker: NodeId, session: Session, waitLimit: Duration) throws {
         let clock = SystemClock()
         let end = clock.now + waitLimit
         var hasPrompted = false
@@ -201,7 +213,8 @@ enum ClusterDrain {
             if !hasPrompted { session.printDiagnostic("broker \(broker) has no replicas left; stop its process now") }
             hasPrompted = true
             guard clock.now < end else {
-                throw Failure("broker \(broker) is still running; stop it and run the same command again", .unreachable)
+                throw Failure(
+                    "broker \(broker) is still running; stop it and run the same command again", code: .unreachable)
             }
             session.wait(.milliseconds(500))
         }

@@ -1,4 +1,5 @@
-// `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints counts.
+// `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints
+// counts.
 
 import AdminClient
 import Basics
@@ -22,7 +23,7 @@ enum ClusterHealth {
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("--wait", value: "TIME", "Wait up to this time until the cluster is healthy."),
+            OptionSpec("--wait", value: "TIME", help: "Wait up to this time until the cluster is healthy."),
             OptionSpec("--all", "Name each partition that has a problem, instead of their number."),
         ] + NodeHealth.options,
         examples: [
@@ -48,22 +49,24 @@ enum ClusterHealth {
             do {
                 let problems = try ClusterState(session).condition(session, waitLimit: .seconds(3)).problems
                 let isHealthy = problems.allSatisfy { $0.severity == .warning }
-                if isHealthy || clock.now >= end { return try report(problems, session, arguments, json) }
-            } catch let failure as Failure where clock.now < end && ![.unauthorised, .usage].contains(failure.code) {
+                if isHealthy || clock.now >= end {
+                    return try report(problems, session: session, arguments: arguments, json: json)
+                }
+            } catch let failure as Failure where clock.now < end && ![.unauthorized, .usage].contains(failure.code) {
                 // Brokers may still be starting, so the next attempt may succeed.
             } catch let failure as Failure where failure.code == .noQuorum {
-                let problem = ClusterProblem(.noQuorum, "no-quorum", failure.description)
-                return try report([problem], session, arguments, json)
+                let problem = ClusterProblem(.noQuorum, kind: "no-quorum", text: failure.description)
+                return try report([problem], session: session, arguments: arguments, json: json)
             }
             session.wait(.milliseconds(200))
         }
     }
 
     private static func report(
-        _ problems: [ClusterProblem], _ session: Session, _ arguments: Arguments, _ json: Bool
+        _ problems: [ClusterProblem], session: Session, arguments: Arguments, json: Bool
     ) throws -> Int32 {
         let code = problems.map(\.exitCode).max() ?? 0
-        let rows = problems.flatMap { arguments.has("--all") ? $0.single : [$0] }
+        let rows = problems.flatMap { arguments.has("--all") ? $0.perPartition : [$0] }
         if json {
             func list(areWarnings: Bool) -> Json {
                 .array(listing(rows.filter { ($0.severity == .warning) == areWarnings }).objects)
@@ -75,8 +78,10 @@ enum ClusterHealth {
             try whole.print()
             return code
         }
-        // All of them are warnings then.
-        if code == 0 { session.printDiagnostic(problems.isEmpty ? "healthy" : "the brokers are healthy; see the warnings") }
+        // With exit code 0, any problems are only warnings.
+        if code == 0 {
+            session.printDiagnostic(problems.isEmpty ? "healthy" : "the brokers are healthy; see the warnings")
+        }
         if !rows.isEmpty { try listing(rows).print(arguments) }
         if rows.count == problems.count, problems.contains(where: { $0.partitions.count > 1 }) {
             session.printDiagnostic("--all names the partitions")
@@ -86,7 +91,8 @@ enum ClusterHealth {
 
     private static func listing(_ problems: [ClusterProblem]) -> Listing<ClusterProblem> {
         Listing(
-            problems, .both("PROBLEM", "kind") { .string($0.kind) }, .both("WHAT", "text") { .string($0.line) },
+            problems, .both("PROBLEM", key: "kind") { .string($0.kind) },
+            .both("WHAT", key: "text") { .string($0.line) },
             .json("partitions") { .array($0.partitions.map { .string("\($0)") }) })
     }
 
@@ -95,25 +101,33 @@ enum ClusterHealth {
         let session = try Session(arguments)
         let state = try ClusterState(session)
         let missing = state.missing
-        let figures: [(name: String, value: Json, text: String)] = [
+        let statistics: [(name: String, value: Json, text: String)] = [
             ("cluster", .string(state.clusterId), state.clusterId),
-            ("controller", state.quorum.map { .int($0.leader.rawValue) } ?? .null, state.quorum.map { "\($0.leader)" } ?? "none"),
-            figure("brokers", state.nodes.count), figure("fencedBrokers", state.nodes.count { $0.isFenced }),
-            figure("topics", state.topics.count), figure("partitions", state.partitions.count),
-            figure("replicas", state.partitions.reduce(0) { $0 + $1.info.replicas.count }),
-            figure("underReplicated", missing.underReplicatedCount), figure("offline", missing.offline.count),
-            ("moves", state.reassignments.map { .int($0.count) } ?? .null, state.reassignments.map { "\($0.count)" } ?? "unknown"),
+            (
+                "controller", state.quorum.map { .int($0.leader.rawValue) } ?? .null,
+                state.quorum.map { "\($0.leader)" } ?? "none"
+            ),
+            statistic("brokers", count: state.nodes.count),
+            statistic("fencedBrokers", count: state.nodes.count { $0.isFenced }),
+            statistic("topics", count: state.topics.count), statistic("partitions", count: state.partitions.count),
+            statistic("replicas", count: state.partitions.reduce(0) { $0 + $1.info.replicas.count }),
+            statistic("underReplicated", count: missing.underReplicatedCount),
+            statistic("offline", count: missing.offline.count),
+            (
+                "moves", state.reassignments.map { .int($0.count) } ?? .null,
+                state.reassignments.map { "\($0.count)" } ?? "unknown"
+            ),
         ]
         if json {
-            try Json.object(figures.map { ($0.name, $0.value) }).print()
+            try Json.object(statistics.map { ($0.name, $0.value) }).print()
             return
         }
         var table = TextTable("FIGURE", "VALUE")
-        table.rows = figures.map { [$0.name, $0.text] }
+        table.rows = statistics.map { [$0.name, $0.text] }
         try table.print(arguments)
     }
 
-    private static func figure(_ name: String, _ count: Int) -> (name: String, value: Json, text: String) {
+    private static func statistic(_ name: String, count: Int) -> (name: String, value: Json, text: String) {
         (name, .int(count), "\(count)")
     }
 }

@@ -1,4 +1,4 @@
-// What brokers report of themselves, for commands.
+// Fetches the brokers' own status reports for CLI commands.
 
 import AdminClient
 import Basics
@@ -7,23 +7,26 @@ import CommandKit
 import Environment
 
 extension Session {
-    /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit` has a `failure` in its
-    /// report.
+    /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit` has a
+    /// `failure` in its report.
     func nodeReports(_ nodes: [NodeId], waitLimit: Duration) -> [NodeReport] {
         call(within: min(timeout, waitLimit)) { $0.nodeReports(nodes, completion: $1) }
     }
 
-    /// Returns the records that brokers have lost, as texts for each partition.
+    /// Returns descriptions of the records that brokers have lost, by partition.
     func missingRecords(of topics: [TopicInfo]) -> [TopicPartition: [String]] {
         let partitions = topics.flatMap(\.topicPartitions)
         let nodes = Set(topics.flatMap(\.partitions).flatMap { $0.replicas.filter($0.isOnline) }).sorted()
-        let figures = nodeReports(nodes, waitLimit: .seconds(1)).flatMap(\.values)
-        let missing = Dictionary(grouping: figures.filter { $0.name == "martlet_log_missing_records" && $0.value > 0 }) {
+        let metrics = nodeReports(nodes, waitLimit: .seconds(1)).flatMap(\.values)
+        let missing = Dictionary(grouping: metrics.filter { $0.name == "martlet_log_missing_records" && $0.value > 0 })
+        {
             $0.labels["partition"]
         }
         guard !missing.isEmpty else { return [:] }
         var found: [TopicPartition: [String]] = [:]
-        for partition in partitions { found[partition] = missing["\(partition)"]?.compactMap { ClusterProblem($0)?.line } }
+        for partition in partitions {
+            found[partition] = missing["\(partition)"]?.compactMap { ClusterProblem($0)?.line }
+        }
         return found
     }
 }

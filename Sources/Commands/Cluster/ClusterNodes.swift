@@ -13,7 +13,8 @@ enum ClusterNodes {
         details: "A cordoned broker gets no new replicas in any log directory.",
         options: CommandSpec.listOptions,
         examples: [
-            ("martlet cluster nodes", "print the brokers"), ("martlet cluster nodes -o json", "print the brokers as JSON"),
+            ("martlet cluster nodes", "print the brokers"),
+            ("martlet cluster nodes -o json", "print the brokers as JSON"),
         ],
         run: run)
 
@@ -26,7 +27,7 @@ enum ClusterNodes {
         var isCordoned: Bool
         var state: String { node.isFenced ? "fenced" : isCordoned ? "cordoned" : "alive" }
 
-        init(_ node: NodeInfo, _ state: ClusterState, _ cordoned: Set<NodeId>) {
+        init(_ node: NodeInfo, state: ClusterState, cordoned: Set<NodeId>) {
             self.node = node
             isCordoned = cordoned.contains(node.broker.id)
             let id = node.broker.id
@@ -43,17 +44,19 @@ enum ClusterNodes {
         let session = try Session(arguments)
         let state = try ClusterState(session)
         let cordoned = state.cordoned(session)
-        let rows = state.nodes.map { Row($0, state, cordoned) }
+        let rows = state.nodes.map { Row($0, state: state, cordoned: cordoned) }
         try Listing(
             rows,
-            .both("NODE", "node") { .int($0.node.broker.id.rawValue) }, .table("ADDRESS") { "\($0.node.broker.address)" },
+            .both("NODE", key: "node") { .int($0.node.broker.id.rawValue) },
+            .table("ADDRESS") { "\($0.node.broker.address)" },
             .json("host") { .string($0.node.broker.address.host) }, .json("port") { .int($0.node.broker.address.port) },
-            .both("RACK", "rack") { .optional($0.node.broker.rack) }, .table("STATE", \.state),
+            .both("RACK", key: "rack") { .optional($0.node.broker.rack) }, .table("STATE", cell: \.state),
             .json("fenced") { .bool($0.node.isFenced) },
             .json("cordoned") { .bool($0.isCordoned) }, .json("role") { .string($0.role) },
-            .both("LEADERS", "leaders") { .int($0.leaders) },
-            .both("REPLICAS", "replicas") { .int($0.replicas) }, .both("IN-SYNC", "inSync") { .int($0.inSync) },
-            .table("ROLE", \.role)
+            .both("LEADERS", key: "leaders") { .int($0.leaders) },
+            .both("REPLICAS", key: "replicas") { .int($0.replicas) },
+            .both("IN-SYNC", key: "inSync") { .int($0.inSync) },
+            .table("ROLE", cell: \.role)
         ).print(arguments)
     }
 }

@@ -20,11 +20,17 @@ enum ClusterReassign {
             command lists the reassignments in progress.
             """,
         options: [
-            OptionSpec("--to", "--broker-list", value: "IDS", "Move the partitions to these brokers, such as 1,2,3."),
-            OptionSpec("--replication-factor", "-r", value: "R", "With --to: change the number of replicas. Default: keep it."),
             OptionSpec(
-                "--assign", value: "TOPIC:P=IDS", "Set the replicas of a partition, preferred leader first. May be repeated."),
-            OptionSpec("--from-file", "--reassignment-json-file", value: "FILE", "Read the plan from a file in Kafka's JSON."),
+                "--to", "--broker-list", value: "IDS", help: "Move the partitions to these brokers, such as 1,2,3."),
+            OptionSpec(
+                "--replication-factor", "-r", value: "R",
+                help: "With --to: change the number of replicas. Default: keep it."),
+            OptionSpec(
+                "--assign", value: "TOPIC:P=IDS",
+                help: "Set the replicas of a partition, preferred leader first. May be repeated."),
+            OptionSpec(
+                "--from-file", "--reassignment-json-file", value: "FILE",
+                help: "Read the plan from a file in Kafka's JSON."),
             OptionSpec("--cancel", "Cancel the reassignments of the topics, or all."),
             OptionSpec("--list", "List the reassignments in progress. This is the default."),
         ] + ReassignThrottle.options + PlannedMoves.options,
@@ -39,12 +45,12 @@ enum ClusterReassign {
 
     @Sendable private static func run(_ arguments: Arguments) throws {
         var wanted: [(TopicPartition, [NodeId])] = []
-        var folders: [FolderMove] = []
+        var directories: [DirectoryMove] = []
         for text in arguments.all("--assign") { wanted.append(try assignment(text)) }
         if let path = arguments.value("--from-file") {
             for entry in try file(path) {
                 wanted.append((entry.partition, entry.replicas))
-                folders += entry.folders
+                directories += entry.directories
             }
         }
         let allowed = try arguments.value("--to").map { try Arguments.nodes($0) }
@@ -53,9 +59,9 @@ enum ClusterReassign {
             throw UsageError(description: "--to cannot be combined with --assign or --from-file")
         }
         let session = try Session(arguments)
-        if arguments.has("--cancel") { return try cancel(session, arguments) }
-        if arguments.has("--clear-throttle") { return try clearThrottle(session, arguments) }
-        guard allowed != nil || !wanted.isEmpty else { return try list(session, arguments) }
+        if arguments.has("--cancel") { return try cancel(session, arguments: arguments) }
+        if arguments.has("--clear-throttle") { return try clearThrottle(session, arguments: arguments) }
+        guard allowed != nil || !wanted.isEmpty else { return try list(session, arguments: arguments) }
         let state = try ClusterState(session)
         var plan = try state.plan(session)
         for (partition, replicas) in wanted { plan.assign(partition, to: replicas) }
@@ -64,21 +70,22 @@ enum ClusterReassign {
             for id in allowed { try state.requireBroker(id) }
             plan.spread(arguments.positional, on: allowed, factor: factor)
         }
-        let moves = PlannedMoves(plan: plan, folders: folders, changesFactor: allowed == nil || factor != nil)
-        let throttle = try ReassignThrottle(arguments, plan.moves + plan.pending)
-        guard try moves.show(session, arguments) else { return }
+        let moves = PlannedMoves(plan: plan, directories: directories, changesFactor: allowed == nil || factor != nil)
+        let throttle = try ReassignThrottle(arguments, moves: plan.moves + plan.pending)
+        guard try moves.show(session, arguments: arguments) else { return }
         guard plan.stuck.isEmpty else { throw Failure("some partitions cannot be moved; nothing was changed") }
         try throttle?.begin(session)
-        let isOver = try moves.execute(session, arguments)
-        if isOver {
+        let isComplete = try moves.execute(session, arguments: arguments)
+        if isComplete {
             try throttle?.end(session)
             try moves.elect(session)
         } else if throttle != nil {
-            session.printDiagnostic("the reassignments stay throttled; remove the throttle afterwards with --clear-throttle")
+            session.printDiagnostic(
+                "the reassignments stay throttled; remove the throttle afterwards with --clear-throttle")
         }
     }
 
-    private static func clearThrottle(_ session: Session, _ arguments: Arguments) throws {
+    private static func clearThrottle(_ session: Session, arguments: Arguments) throws {
         let state = try ClusterState(session)
         let names = arguments.positional
         try state.requireTopics(names)
@@ -86,33 +93,35 @@ enum ClusterReassign {
         let brokers = state.nodes.map(\.broker.id)
         guard !arguments.has("--dry-run") else {
             session.printDiagnostic(
-                "the throttles of \(topics.count) topics and \(brokers.count) brokers would be removed; nothing was changed")
+                "the throttles of \(topics.count) topics and \(brokers.count) brokers would be removed; nothing was changed"
+            )
             return
         }
         try ReassignThrottle.clear(session, topics: topics, brokers: brokers)
         session.printDiagnostic("the throttle was removed")
     }
 
-    private static func list(_ session: Session, _ arguments: Arguments) throws {
-        let moves = try moves(session, arguments)
-        try show(moves, arguments)
+    private static func list(_ session: Session, arguments: Arguments) throws {
+        let moves = try moves(session, arguments: arguments)
+        try show(moves, arguments: arguments)
         if moves.isEmpty { session.printDiagnostic("there are no reassignments in progress") }
     }
 
-    private static func show(_ moves: [OngoingReassignment], _ arguments: Arguments) throws {
+    private static func show(_ moves: [OngoingReassignment], arguments: Arguments) throws {
         try Listing(
             moves,
-            .both("TOPIC", "topic") { .string($0.partition.topic) },
-            .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("REPLICAS", "replicas") { .nodes($0.replicas) }, .both("ADDING", "adding") { .nodes($0.adding) },
-            .both("REMOVING", "removing") { .nodes($0.removing) }
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("REPLICAS", key: "replicas") { .nodes($0.replicas) },
+            .both("ADDING", key: "adding") { .nodes($0.adding) },
+            .both("REMOVING", key: "removing") { .nodes($0.removing) }
         ).print(arguments)
     }
 
-    private static func cancel(_ session: Session, _ arguments: Arguments) throws {
-        let moves = try moves(session, arguments)
+    private static func cancel(_ session: Session, arguments: Arguments) throws {
+        let moves = try moves(session, arguments: arguments)
         guard !arguments.has("--dry-run") else {
-            try show(moves, arguments)
+            try show(moves, arguments: arguments)
             session.printDiagnostic("\(moves.count) reassignments would be cancelled; nothing was changed")
             return
         }
@@ -123,7 +132,7 @@ enum ClusterReassign {
     }
 
     /// Returns the reassignments in progress of the given topics, or of all.
-    private static func moves(_ session: Session, _ arguments: Arguments) throws -> [OngoingReassignment] {
+    private static func moves(_ session: Session, arguments: Arguments) throws -> [OngoingReassignment] {
         let state = try ClusterState(session)
         let names = arguments.positional
         try state.requireTopics(names)
@@ -144,34 +153,36 @@ enum ClusterReassign {
     private struct Entry {
         var partition: TopicPartition
         var replicas: [NodeId]
-        var folders: [FolderMove]
+        var directories: [DirectoryMove]
     }
 
-    /// Reads the file format of Kafka's tool: `{"partitions": [{"topic": …, "partition": …, "replicas": […], "log_dirs": […]}]}`.
-    /// `log_dirs` contains a directory or "any" for each replica. The default is "any".
+    /// Reads the file format of Kafka's tool: `{"partitions": [{"topic": …, "partition": …, "replicas": […],
+    /// "log_dirs": […]}]}`. `log_dirs` contains a directory or "any" for each replica. The default is "any".
     private static func file(_ path: String) throws -> [Entry] {
         let whole = try JsonValue(path: path)
-        guard case .array(let items)? = whole["partitions"] else { throw Failure("\(path): 'partitions' is missing", .usage) }
+        guard case .array(let items)? = whole["partitions"] else {
+            throw Failure("\(path): 'partitions' is missing", code: .usage)
+        }
         return try items.map { item in
             guard let topic = item["topic"]?.text, let number = item["partition"]?.integer,
                 case .array(let replicas)? = item["replicas"]
-            else { throw Failure("\(path): each entry needs 'topic', 'partition' and 'replicas'", .usage) }
+            else { throw Failure("\(path): each entry needs 'topic', 'partition' and 'replicas'", code: .usage) }
             let ids = replicas.compactMap(\.integer).map { NodeId(Int32(clamping: $0)) }
             guard ids.count == replicas.count, !ids.isEmpty else {
-                throw Failure("\(path): 'replicas' of \(topic) must be a list of broker ids", .usage)
+                throw Failure("\(path): 'replicas' of \(topic) must be a list of broker ids", code: .usage)
             }
             let partition = TopicPartition(topic, Int32(clamping: number))
             guard case .array(let texts)? = item["log_dirs"] else {
-                return Entry(partition: partition, replicas: ids, folders: [])
+                return Entry(partition: partition, replicas: ids, directories: [])
             }
-            let folders = texts.compactMap(\.text)
-            guard folders.count == ids.count else {
-                throw Failure("\(path): 'log_dirs' of \(partition) must have one entry for each replica", .usage)
+            let directories = texts.compactMap(\.text)
+            guard directories.count == ids.count else {
+                throw Failure("\(path): 'log_dirs' of \(partition) must have one entry for each replica", code: .usage)
             }
-            let moves = zip(ids, folders).filter { $1 != "any" }
+            let moves = zip(ids, directories).filter { $1 != "any" }
             return Entry(
                 partition: partition, replicas: ids,
-                folders: moves.map { FolderMove(partition: partition, broker: $0, folder: $1) })
+                directories: moves.map { DirectoryMove(partition: partition, broker: $0, directory: $1) })
         }
     }
 }

@@ -45,8 +45,9 @@ package enum ConfigCommand {
         let isChangedOnly = arguments.has("--changed")
         let rows = rows(node).filter { !isChangedOnly || $0.origin != .defaultValue }
         try Listing(
-            rows, .both("KEY", "name") { .string($0.name) }, .both("VALUE", "value") { .optional($0.value) },
-            .both("ORIGIN", "origin") { .string($0.origin.rawValue) }, .both("SUPPORT", "support") { .string($0.support) }
+            rows, .both("KEY", key: "name") { .string($0.name) }, .both("VALUE", key: "value") { .optional($0.value) },
+            .both("ORIGIN", key: "origin") { .string($0.origin.rawValue) },
+            .both("SUPPORT", key: "support") { .string($0.support) }
         ).print(arguments) {
             .object([("valid", .bool(true)), ("warnings", .array(node.warnings.map(Json.string))), ("values", $0)])
         }

@@ -1,5 +1,5 @@
-// `martlet doctor`: finds unsafe settings of a cluster, and prints for each the command that corrects it. Current problems, such
-// as a broker that is down, are in `martlet cluster health`.
+// `martlet doctor`: finds unsafe settings of a cluster, and prints for each the command that corrects it. Current
+// problems, such as a broker that is down, are in `martlet cluster health`.
 
 import AdminClient
 import Basics
@@ -55,7 +55,9 @@ package enum DoctorCommand {
         }
         if findings.isEmpty { session.printDiagnostic("no unsafe settings were found") }
         let ordered = findings.filter(\.isRisk) + findings.filter { !$0.isRisk }
-        let text = ordered.map { "\($0.isRisk ? "RISK  " : "ADVICE") \($0.text.printable)\n       \($0.remedy.printable)\n" }
+        let text = ordered.map {
+            "\($0.isRisk ? "RISK  " : "ADVICE") \($0.text.printable)\n       \($0.remedy.printable)\n"
+        }
         try TextTable.printText((text + (ports.isEmpty ? [] : [portTable(ports)])).joined(separator: "\n"))
         return code
     }
@@ -73,19 +75,20 @@ package enum DoctorCommand {
 
     private static func portJson(_ port: PortInfo) -> Json {
         .object([
-            ("broker", .int(port.broker.rawValue)), ("address", .string(port.address)), ("service", .string(port.service)),
+            ("broker", .int(port.broker.rawValue)), ("address", .string(port.address)),
+            ("service", .string(port.service)),
             ("local", .bool(port.isLocal)), ("tls", .bool(port.isEncrypted)), ("access", .string(port.access)),
         ])
     }
 }
 
-/// The checks, by the state and the settings of the cluster.
+/// Runs the checks against the cluster's state and settings.
 struct DoctorChecks {
     private typealias Finding = DoctorCommand.Finding
 
-    private static let namesMax = 5
-    /// A disk is reported if a smaller part of it is free.
-    private static let freePartMin = 0.15
+    private static let maxNames = 5
+    /// A disk is reported if its free fraction is below this value.
+    private static let minFreeDiskFraction = 0.15
 
     private let state: ClusterState
     private let settings: [String: String]
@@ -97,22 +100,25 @@ struct DoctorChecks {
         self.ports = ports
         state = try ClusterState(session)
         let first = state.nodes.alive.first
-        settings = try first.map { node in try session.admin { $0.describeConfigs(.broker(node), completion: $1) }.values } ?? [:]
+        settings =
+            try first.map { node in try session.admin { $0.describeConfigs(.broker(node), completion: $1) }.values }
+            ?? [:]
         condition = state.condition(session, waitLimit: .seconds(5))
         hasAuthorizer = !(settings["authorizer.class.name"] ?? "").isEmpty
     }
 
     var findings: [DoctorCommand.Finding] {
-        Array([currentProblems, portProblems, access, copies, topics, mistakes, disks].joined())
+        Array([currentProblems, portProblems, access, replication, topics, riskySettings, disks].joined())
     }
 
     private func setting(_ key: String) -> String { settings[key] ?? "" }
 
     private static func names(_ names: [String]) -> String {
-        names.prefix(namesMax).joined(separator: ", ") + (names.count > namesMax ? " and \(names.count - namesMax) more" : "")
+        names.prefix(maxNames).joined(separator: ", ")
+            + (names.count > maxNames ? " and \(names.count - maxNames) more" : "")
     }
 
-    /// What `cluster health` prints, in short; and its warnings, since nobody may look for them.
+    /// A summary of the `cluster health` problems, plus each of its warnings, which could otherwise go unnoticed.
     private var currentProblems: [Finding] {
         let problems = condition.problems
         let severe = problems.filter { $0.severity > .warning }
@@ -120,22 +126,25 @@ struct DoctorChecks {
             Finding(isRisk: false, kind: $0.kind, text: $0.text, remedy: $0.remedy ?? "martlet cluster health")
         }
         guard let worst = severe.first else { return warnings }
-        let text = "the cluster has \(counted(severe.count, "problem")) at the moment: \(worst.text)"
+        let text = "the cluster has \(counted(severe.count, singular: "problem")) at the moment: \(worst.text)"
         let finding = Finding(
             isRisk: true, kind: "unhealthy", text: severe.count == 1 ? text : "\(text), and others",
             remedy: "martlet cluster health")
         return [finding] + warnings
     }
 
-    // MARK: Who may connect
+    // MARK: Access control
 
     private var unreportedBrokers: [NodeId] { state.nodes.alive.filter { id in !ports.contains { $0.broker == id } } }
 
     private var portProblems: [Finding] {
         var found: [Finding] = []
         for problem in ports.compactMap(\.problem) where !found.contains(where: { $0.kind == problem.kind }) {
-            let affected = DoctorChecks.names(ports.filter { $0.problem == problem }.map { "\($0.address) on broker \($0.broker)" })
-            found.append(Finding(isRisk: true, kind: problem.kind, text: "\(problem.text) (\(affected))", remedy: problem.remedy))
+            let affected = DoctorChecks.names(
+                ports.filter { $0.problem == problem }.map { "\($0.address) on broker \($0.broker)" })
+            found.append(
+                Finding(isRisk: true, kind: problem.kind, text: "\(problem.text) (\(affected))", remedy: problem.remedy)
+            )
         }
         if !unreportedBrokers.isEmpty {
             found.append(
@@ -143,7 +152,9 @@ struct DoctorChecks {
                     isRisk: false, kind: "unknown-ports",
                     text:
                         "these brokers did not report their open ports: \(DoctorChecks.names(unreportedBrokers.map(\.description)))",
-                    remedy: "check their listeners by hand if they run Apache Kafka or an older release; otherwise try again"))
+                    remedy:
+                        "check their listeners by hand if they run Apache Kafka or an older release; otherwise try again"
+                ))
         }
         return found
     }
@@ -151,7 +162,9 @@ struct DoctorChecks {
     private var access: [Finding] {
         var found: [Finding] = []
         let listeners = setting("listeners").split(separator: ",").map(String.init)
-        let remote = listeners.filter { !$0.contains("127.0.0.1") && !$0.contains("localhost") && !$0.contains("[::1]") }
+        let remote = listeners.filter {
+            !$0.contains("127.0.0.1") && !$0.contains("localhost") && !$0.contains("[::1]")
+        }
         let exposed = ports.filter { !$0.isLocal }
         let isRemote = !remote.isEmpty || exposed.contains { ["kafka", "controller"].contains($0.service) }
         if !hasAuthorizer {
@@ -170,32 +183,37 @@ struct DoctorChecks {
                     isRisk: isRemote, kind: "open-to-everybody",
                     text: "whoever connects may read, change and delete each topic and group that no rule names",
                     remedy:
-                        "set allow.everyone.if.no.acl.found=false for each broker, after martlet acl add for those who need rights")
+                        "set allow.everyone.if.no.acl.found=false for each broker, after martlet acl add for those who need rights"
+                )
             )
         }
         let protocols = setting("listener.security.protocol.map")
         let plain = remote.filter { listener in
             let name = listener.prefix { $0 != ":" }
-            return protocols.split(separator: ",").contains { $0 == "\(name):PLAINTEXT" || $0 == "\(name):SASL_PLAINTEXT" }
+            return protocols.split(separator: ",").contains {
+                $0 == "\(name):PLAINTEXT" || $0 == "\(name):SASL_PLAINTEXT"
+            }
         }
         if !plain.isEmpty {
             found.append(
                 Finding(
-                    isRisk: false, kind: "no-encryption", text: "\(plain.joined(separator: ", ")) does not encrypt what it carries",
+                    isRisk: false, kind: "no-encryption",
+                    text: "\(plain.joined(separator: ", ")) does not encrypt what it carries",
                     remedy: "set ssl.keystore.location, and the protocol SSL or SASL_SSL for the listener"))
         }
         if setting("martlet.oauthbearer.accept.unsigned") == "true" {
             found.append(
                 Finding(
-                    isRisk: true, kind: "unsigned-tokens", text: "anybody can log in as any user, by a token without a signature",
+                    isRisk: true, kind: "unsigned-tokens",
+                    text: "anybody can log in as any user, by a token without a signature",
                     remedy: "remove martlet.oauthbearer.accept.unsigned from the configuration of each broker"))
         }
         return found
     }
 
-    // MARK: Copies
+    // MARK: Replication
 
-    private var copies: [Finding] {
+    private var replication: [Finding] {
         let brokers = state.nodes.count
         guard brokers > 1 else {
             return [
@@ -211,13 +229,16 @@ struct DoctorChecks {
                 Finding(
                     isRisk: true, kind: "few-voters",
                     text: "the metadata quorum has \(voters) voters, so that the loss of one stops the cluster",
-                    remedy: "start two more nodes with process.roles=broker,controller, and see: martlet cluster quorum --help"))
+                    remedy:
+                        "start two more nodes with process.roles=broker,controller, and see: martlet cluster quorum --help"
+                ))
         }
         if Int(setting("default.replication.factor")) ?? 1 < min(3, brokers) {
             found.append(
                 Finding(
                     isRisk: false, kind: "few-default-replicas",
-                    text: "new topics get \(setting("default.replication.factor")) replicas, though there are \(brokers) brokers",
+                    text:
+                        "new topics get \(setting("default.replication.factor")) replicas, though there are \(brokers) brokers",
                     remedy: "set default.replication.factor=\(min(3, brokers)) for each broker"))
         }
         return found
@@ -234,17 +255,22 @@ struct DoctorChecks {
                 Finding(
                     isRisk: true, kind: "single-replica",
                     text: "\(DoctorChecks.names(single)): the only copy of some partitions is on one broker",
-                    remedy: "martlet cluster reassign \(single[0]) --to \(brokers) --replication-factor \(factor) --execute"))
+                    remedy:
+                        "martlet cluster reassign \(single[0]) --to \(brokers) --replication-factor \(factor) --execute"
+                ))
         }
         // Older releases left stopped brokers out when a queue was declared.
         let queues = state.topics.filter { $0.name.hasPrefix("queue.") || $0.name.hasPrefix("queue-") }
-        let short = queues.filter { $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor } }.map(\.name)
+        let short = queues.filter { $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor } }
+            .map(\.name)
         if let first = short.first {
             found.append(
                 Finding(
                     isRisk: true, kind: "few-queue-replicas",
-                    text: "\(DoctorChecks.names(short)): a queue with two replicas has no redundancy while one broker is down",
-                    remedy: "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
+                    text:
+                        "\(DoctorChecks.names(short)): a queue with two replicas has no redundancy while one broker is down",
+                    remedy:
+                        "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
                         + "then martlet topic set \(first) min.insync.replicas=2"))
         }
         let replicas = state.topics.flatMap(\.partitions).map(\.replicas.count).max() ?? 1
@@ -258,9 +284,9 @@ struct DoctorChecks {
         return found
     }
 
-    // MARK: Mistakes
+    // MARK: Risky settings
 
-    private var mistakes: [Finding] {
+    private var riskySettings: [Finding] {
         var found: [Finding] = []
         if setting("unclean.leader.election.enable") == "true" {
             found.append(
@@ -272,7 +298,8 @@ struct DoctorChecks {
         if setting("auto.create.topics.enable") == "true" {
             found.append(
                 Finding(
-                    isRisk: false, kind: "automatic-topics", text: "a typing mistake in the name of a topic creates a new one",
+                    isRisk: false, kind: "automatic-topics",
+                    text: "a typing mistake in the name of a topic creates a new one",
                     remedy: "set auto.create.topics.enable=false for each broker"))
         }
         return found
@@ -280,14 +307,15 @@ struct DoctorChecks {
 
     private var disks: [Finding] {
         condition.reports.flatMap { report in
-            report.folders.compactMap { folder -> Finding? in
-                guard let free = folder.usableBytes, let total = folder.totalBytes,
-                    Double(free) < Double(total) * DoctorChecks.freePartMin
+            report.directories.compactMap { directory -> Finding? in
+                guard let free = directory.usableBytes, let total = directory.totalBytes,
+                    Double(free) < Double(total) * DoctorChecks.minFreeDiskFraction
                 else { return nil }
-                let (left, size) = (ProgressMeter.size(Int(free)), ProgressMeter.size(Int(total)))
+                let left = ProgressMeter.size(Int(free))
+                let size = ProgressMeter.size(Int(total))
                 return Finding(
                     isRisk: true, kind: "little-space",
-                    text: "the disk of \(folder.path) at broker \(report.node) has \(left) left of \(size)",
+                    text: "the disk of \(directory.path) at broker \(report.node) has \(left) left of \(size)",
                     remedy: "martlet cluster set log.retention.ms=3d, or enlarge the disk")
             }
         }

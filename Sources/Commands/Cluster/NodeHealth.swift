@@ -1,4 +1,4 @@
-// `martlet cluster health --node`: the health of one node by its admin listener, for probes in containers that have no other HTTP
+// `martlet cluster health --node`: checks one node through its admin listener, for probes in containers without an HTTP
 // client.
 
 import Basics
@@ -11,15 +11,19 @@ import Reactor
 
 enum NodeHealth {
     static let options = [
-        OptionSpec("--node", "Check only the node of this machine, by its admin listener. Exit code 0: healthy, 1: not."),
+        OptionSpec(
+            "--node", "Check only the node of this machine, by its admin listener. Exit code 0: healthy, 1: not."),
         OptionSpec(
             "--admin", value: "URL",
-            "With --node: the admin listener. Default: the variable MARTLET_ADMIN_LISTENER, else http://127.0.0.1:9644."),
-        OptionSpec("--probe", value: "NAME", "With --node: check whether the node is ready (default), live or started."),
+            help:
+                "With --node: the admin listener. Default: the variable MARTLET_ADMIN_LISTENER, else http://127.0.0.1:9644."
+        ),
+        OptionSpec(
+            "--probe", value: "NAME", help: "With --node: check whether the node is ready (default), live or started."),
     ]
 
     /// How long the node may take to respond.
-    private static let secondsMax = 3
+    private static let timeoutSeconds = 3
 
     static func run(_ arguments: Arguments) throws -> Int32 {
         let json = try arguments.wantsJson()
@@ -28,7 +32,7 @@ enum NodeHealth {
             throw UsageError(description: "--probe \(probe): expected ready, live or started")
         }
         let address = try address(arguments)
-        let response = HttpClient.get("/healthz/\(probe)", at: address, seconds: secondsMax)
+        let response = HttpClient.get("/healthz/\(probe)", at: address, seconds: timeoutSeconds)
         let lines = response?.text.split(separator: "\n").map(String.init) ?? []
         let text = lines.first ?? "no response from http://\(address)"
         let isHealthy = response?.status == 200
@@ -44,7 +48,7 @@ enum NodeHealth {
     private static func address(_ arguments: Arguments) throws -> SocketAddress {
         let key = NodeConfiguration.adminListenerKey
         var values = parseEnvironment(Process.variables)
-        // The health check of an image must follow a mounted file that moves the listener.
+        // In the container image, a mounted configuration file may change the listener address.
         if ImageDefaults.apply(to: Process.variables) {
             values += ImageDefaults.configurationFiles.lazy.compactMap { try? BrokerOptions.read($0) }.first ?? []
         }
@@ -58,7 +62,9 @@ enum NodeHealth {
         } catch {
             throw UsageError(description: "\(error)")
         }
-        guard let listener = found else { throw UsageError(description: "\(key) is empty: the node has no admin listener") }
-        return SocketAddress(host: listener.isEverywhere ? "127.0.0.1" : listener.host, port: listener.port)
+        guard let listener = found else {
+            throw UsageError(description: "\(key) is empty: the node has no admin listener")
+        }
+        return SocketAddress(host: listener.isWildcard ? "127.0.0.1" : listener.host, port: listener.port)
     }
 }

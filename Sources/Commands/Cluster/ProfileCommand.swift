@@ -1,4 +1,4 @@
-// `martlet profile …`: named sets of client properties, so that no command needs them again.
+// `martlet profile …`: manages named sets of client properties, so they need not be repeated on every command.
 
 import Basics
 import Bytes
@@ -10,21 +10,26 @@ import Security
 
 package enum ProfileCommand {
     package static let spec = CommandSpec(
-        name: "profile", summary: "Save the addresses and logins of clusters under names.", subcommands: [add, use, list, remove])
+        name: "profile", summary: "Save the addresses and logins of clusters under names.",
+        subcommands: [add, use, list, remove])
 
     // MARK: Add
 
     private static let add = CommandSpec(
-        name: "add", aliases: ["create", "set"], summary: "Save client properties as a profile, or replace one.", arguments: "NAME",
+        name: "add", aliases: ["create", "set"], summary: "Save client properties as a profile, or replace one.",
+        arguments: "NAME",
         details: """
             The properties are those of -b, -X and --command-config. Passwords come from files or from the terminal, never from an
             argument, which other users of the machine could see. The first profile is used at once, others after martlet profile use.
             Commands use no profile by themselves where -b, --command-config, MARTLET_BROKERS or MARTLET_CONFIG names a cluster.
             """,
         options: [
-            OptionSpec("--password-file", value: "FILE", "Read sasl.password from the first line of a file; - is standard input."),
             OptionSpec(
-                "--secret", value: "KEY=FILE", "Read another password from the first line of a file, such as ssl.keystore.password."
+                "--password-file", value: "FILE",
+                help: "Read sasl.password from the first line of a file; - is standard input."),
+            OptionSpec(
+                "--secret", value: "KEY=FILE",
+                help: "Read another password from the first line of a file, such as ssl.keystore.password."
             ),
         ],
         examples: [
@@ -62,18 +67,23 @@ package enum ProfileCommand {
             guard let equals = pair.firstIndex(of: "="), isSecret(String(pair[..<equals])) else {
                 throw UsageError(description: "--secret: expected KEY=FILE with a key such as ssl.keystore.password")
             }
-            properties[String(pair[..<equals])] = try PasswordFile.password(at: String(pair[pair.index(after: equals)...]))
+            properties[String(pair[..<equals])] = try PasswordFile.password(
+                at: String(pair[pair.index(after: equals)...]))
         }
         if properties["sasl.username"] != nil, properties["sasl.password"] == nil {
-            guard let password = StandardStream.askPassword("Password of \(properties["sasl.username"] ?? ""): "), !password.isEmpty
-            else { throw UsageError(description: "--password-file is missing, and standard input is no terminal to ask for it") }
+            guard let password = StandardStream.readPassword("Password of \(properties["sasl.username"] ?? ""): "),
+                !password.isEmpty
+            else {
+                throw UsageError(
+                    description: "--password-file is missing, and standard input is no terminal to ask for it")
+            }
             properties["sasl.password"] = password
         }
         try makePathsAbsolute(&properties)
-        // Invalid security properties are an error now, and not with the next command.
+        // Report invalid security properties now rather than on first use.
         let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         do throws(SecurityError) {
-            _ = try SecurityProperties.secured(real.environment, properties)
+            _ = try SecurityProperties.secured(real.environment, properties: properties)
         } catch {
             throw UsageError(description: "\(error)")
         }
@@ -81,24 +91,27 @@ package enum ProfileCommand {
         let isFirst = profiles.current == nil && profiles.names.allSatisfy { $0 == name }
         try profiles.save(properties, as: name)
         if isFirst { try profiles.use(name) }
-        let state = profiles.current == name ? "commands use it" : "martlet profile use \(name.shellWord) makes commands use it"
+        let state =
+            profiles.current == name ? "commands use it" : "martlet profile use \(name.shellWord) makes commands use it"
         if !arguments.has("-q") { Diagnostics.print("saved the profile \(name); \(state)") }
     }
 
     /// Makes relative paths absolute, since commands use a profile from any directory.
     private static func makePathsAbsolute(_ properties: inout [String: String]) throws {
-        for (key, value) in properties where key.hasPrefix("ssl.") && key.hasSuffix(".location") && !value.hasPrefix("/") {
-            guard let folder = Process.currentFolder else {
+        for (key, value) in properties
+        where key.hasPrefix("ssl.") && key.hasSuffix(".location") && !value.hasPrefix("/") {
+            guard let directory = Process.currentDirectory else {
                 throw UsageError(description: "\(key): expected a path that begins with /")
             }
-            properties[key] = "\(folder)/\(value)"
+            properties[key] = "\(directory)/\(value)"
         }
     }
 
     // MARK: Others
 
     private static let use = CommandSpec(
-        name: "use", summary: "Make commands use a profile.", arguments: "[NAME]", details: "Without a name, they use none.",
+        name: "use", summary: "Make commands use a profile.", arguments: "[NAME]",
+        details: "Without a name, they use none.",
         examples: [("martlet profile use live", "send the next commands to another cluster")], isClient: false
     ) { arguments in
         try arguments.requireAtMost(1)
@@ -115,10 +128,14 @@ package enum ProfileCommand {
     @Sendable private static func runList(_ arguments: Arguments) throws {
         let profiles = try Profiles()
         let current = profiles.current
-        let rows = try profiles.names.map { (name: $0, properties: try Arguments.properties(ofFile: profiles.path(of: $0))) }
+        let rows = try profiles.names.map {
+            (name: $0, properties: try Arguments.properties(ofFile: profiles.path(of: $0)))
+        }
         try Listing(
-            rows, .both("PROFILE", "name") { .string($0.name) },
-            .both("USED", "current", { .bool($0.name == current) }, cell: { $0.name == current ? "yes" : "-" }),
+            rows, .both("PROFILE", key: "name") { .string($0.name) },
+            .both(
+                "USED", key: "current", value: { .bool($0.name == current) }, cell: { $0.name == current ? "yes" : "-" }
+            ),
             .json("properties") {
                 .object($0.properties.filter { !isSecret($0.key) }.sorted(by: <).map { ($0.key, .string($0.value)) })
             },

@@ -1,4 +1,4 @@
-// `martlet quota …`: limits for what clients send, fetch and change.
+// `martlet quota …`: sets, lists and removes client quotas.
 
 import AdminClient
 import Basics
@@ -20,11 +20,11 @@ package enum QuotaCommand {
 
         var isSize: Bool { unit == "/s" }
 
-        init(_ name: String, _ key: String, unit: String, value: String, _ help: String) {
+        init(_ name: String, key: String, unit: String, value: String, help: String) {
             self.name = name
             self.key = key
             self.unit = unit
-            option = OptionSpec("--" + name, value: value, help)
+            option = OptionSpec("--" + name, value: value, help: help)
         }
 
         /// Returns a text such as `10MB/s` or `50% of a thread`.
@@ -39,28 +39,29 @@ package enum QuotaCommand {
 
     private static let quotas = [
         Quota(
-            "produce", "producer_byte_rate", unit: "/s", value: "BYTES",
-            "Bytes per second that producers may send to a broker, such as 10MB."),
+            "produce", key: "producer_byte_rate", unit: "/s", value: "BYTES",
+            help: "Bytes per second that producers may send to a broker, such as 10MB."),
         Quota(
-            "fetch", "consumer_byte_rate", unit: "/s", value: "BYTES",
-            "Bytes per second that consumers may fetch from a broker, such as 20MB."),
+            "fetch", key: "consumer_byte_rate", unit: "/s", value: "BYTES",
+            help: "Bytes per second that consumers may fetch from a broker, such as 20MB."),
         Quota(
-            "requests", "request_percentage", unit: "% of a thread", value: "PERCENT",
-            "Time that a broker spends on requests; 100 is all the time of one thread."),
+            "requests", key: "request_percentage", unit: "% of a thread", value: "PERCENT",
+            help: "Time that a broker spends on requests; 100 is all the time of one thread."),
         Quota(
-            "topic-changes", "controller_mutation_rate", unit: " partitions/s", value: "RATE",
-            "Partitions per second that are created and deleted, such as 0.5."),
+            "topic-changes", key: "controller_mutation_rate", unit: " partitions/s", value: "RATE",
+            help: "Partitions per second that are created and deleted, such as 0.5."),
         Quota(
-            "connections", connections, unit: " connections/s", value: "RATE",
-            "New connections per second to a broker; only for IP addresses."),
+            "connections", key: connections, unit: " connections/s", value: "RATE",
+            help: "New connections per second to a broker; only for IP addresses."),
     ]
 
     private static let entityOptions = [
-        OptionSpec("--user", value: "NAME", "The user, by the name of its login."),
+        OptionSpec("--user", value: "NAME", help: "The user, by the name of its login."),
         OptionSpec("--default-user", "Every user without a quota of its own."),
-        OptionSpec("--client-id", value: "ID", "The client id; with a user: only the clients of that user with this id."),
+        OptionSpec(
+            "--client-id", value: "ID", help: "The client id; with a user: only the clients of that user with this id."),
         OptionSpec("--default-client-id", "Every client id without a quota of its own."),
-        OptionSpec("--ip", value: "ADDRESS", "The IP address; only for --connections."),
+        OptionSpec("--ip", value: "ADDRESS", help: "The IP address; only for --connections."),
         OptionSpec("--default-ip", "Every IP address without a quota of its own."),
     ]
 
@@ -85,12 +86,13 @@ package enum QuotaCommand {
         let names = try entity(arguments)
         guard !names.isEmpty else {
             throw UsageError(
-                description: "the client is missing; expected --user, --client-id, --ip, or a default such as --default-user")
+                description:
+                    "the client is missing; expected --user, --client-id, --ip, or a default such as --default-user")
         }
         return names
     }
 
-    /// Whole numbers without a point.
+    /// Formats a number, omitting the decimal point for integers.
     private static func text(_ value: Double) -> String { Int64(exactly: value).map { "\($0)" } ?? "\(value)" }
 
     // MARK: Set
@@ -109,7 +111,7 @@ package enum QuotaCommand {
             ("martlet quota set --default-ip --connections 20", "slow down clients that connect again and again"),
         ], run: runSet)
 
-    private static func limit(_ quota: Quota, _ text: String) throws(UsageError) -> Double {
+    private static func limit(_ quota: Quota, text: String) throws(UsageError) -> Double {
         let (value, expected): (Double?, String) =
             if quota.isSize {
                 (ByteSize.bytes(text).map { Double($0) }, "bytes per second, such as 500000, 512K or 10MB")
@@ -131,17 +133,19 @@ package enum QuotaCommand {
             guard let text = arguments.value("--" + quota.name) else { continue }
             guard (quota.key == connections) == (names["ip"] != nil) else {
                 throw UsageError(
-                    description: "--\(quota.name) is no limit for \(QuotaInfo.text(names)): IP addresses have --connections and no"
+                    description:
+                        "--\(quota.name) is no limit for \(QuotaInfo.text(names)): IP addresses have --connections and no"
                         + " other")
             }
-            values[quota.key] = try limit(quota, text)
+            values[quota.key] = try limit(quota, text: text)
         }
         guard !values.isEmpty else {
-            throw UsageError(description: "no limit is given; expected " + quotas.map { "--" + $0.name }.joined(separator: ", "))
+            throw UsageError(
+                description: "no limit is given; expected " + quotas.map { "--" + $0.name }.joined(separator: ", "))
         }
         let session = try Session(arguments)
         let wanted = values
-        try session.admin { $0.alterQuotas(of: names, wanted, completion: $1) }
+        try session.admin { $0.alterQuotas(of: names, values: wanted, completion: $1) }
         for quota in quotas {
             guard let value = wanted[quota.key].flatMap(\.self) else { continue }
             session.printDiagnostic("\(quota.name) of \(QuotaInfo.text(names)): \(quota.text(value))")
@@ -158,14 +162,14 @@ package enum QuotaCommand {
             ("martlet quota list --user alice", "print those for a user and its client ids"),
         ], run: runList)
 
-    private static func found(_ session: Session, of names: [String: String?]) throws -> [QuotaInfo] {
+    private static func matchingQuotas(_ session: Session, of names: [String: String?]) throws -> [QuotaInfo] {
         try session.admin { $0.listQuotas(completion: $1) }
             .filter { info in names.allSatisfy { type, name in info.names[type].map { $0 == name } ?? false } }
     }
 
     @Sendable private static func runList(_ arguments: Arguments) throws {
         let names = try entity(arguments)
-        let rows = try found(try Session(arguments), of: names).flatMap { info in
+        let rows = try matchingQuotas(try Session(arguments), of: names).flatMap { info in
             info.values.sorted { $0.key < $1.key }.map { (names: info.names, key: $0.key, value: $0.value) }
         }
         typealias Row = (names: [String: String?], key: String, value: Double)
@@ -175,8 +179,10 @@ package enum QuotaCommand {
         func quota(_ row: Row) -> Quota? { quotas.first { $0.key == row.key } }
         let others: [Listing<Row>.Column] = [
             .json("entity") { .object($0.names.sorted { $0.key > $1.key }.map { ($0.key, .optional($0.value)) }) },
-            .both("QUOTA", "quota", { .string($0.key) }, cell: { quota($0)?.name ?? $0.key }),
-            .both("LIMIT", "limit", { .number(text($0.value)) }, cell: { quota($0)?.text($0.value) ?? text($0.value) }),
+            .both("QUOTA", key: "quota", value: { .string($0.key) }, cell: { quota($0)?.name ?? $0.key }),
+            .both(
+                "LIMIT", key: "limit", value: { .number(text($0.value)) },
+                cell: { quota($0)?.text($0.value) ?? text($0.value) }),
         ]
         try Listing(rows, columns: entities + others).print(arguments)
     }
@@ -184,7 +190,8 @@ package enum QuotaCommand {
     // MARK: Remove
 
     private static let remove = CommandSpec(
-        name: "remove", aliases: ["rm", "delete"], summary: "Remove limits: those that are named, or all.", arguments: "[QUOTA…]",
+        name: "remove", aliases: ["rm", "delete"], summary: "Remove limits: those that are named, or all.",
+        arguments: "[QUOTA…]",
         details: "A QUOTA is " + quotas.map(\.name).joined(separator: ", ") + ".", options: entityOptions,
         examples: [
             ("martlet quota remove --user alice", "remove all limits of a user"),
@@ -196,16 +203,21 @@ package enum QuotaCommand {
         var wanted: [String] = []
         for word in arguments.positional {
             guard let quota = quotas.first(where: { $0.name == word || $0.key == word }) else {
-                throw UsageError(description: "unknown quota '\(word)'; expected " + quotas.map(\.name).joined(separator: ", "))
+                throw UsageError(
+                    description: "unknown quota '\(word)'; expected " + quotas.map(\.name).joined(separator: ", "))
             }
             wanted.append(quota.key)
         }
         let session = try Session(arguments)
-        let present = try found(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
+        let present =
+            try matchingQuotas(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
         let removed = present.filter { wanted.isEmpty || wanted.contains($0) }
-        guard !removed.isEmpty else { throw Failure("there is no such limit for \(QuotaInfo.text(names))", .notFound) }
+        guard !removed.isEmpty else {
+            throw Failure("there is no such limit for \(QuotaInfo.text(names))", code: .notFound)
+        }
         try session.admin { admin, done in
-            admin.alterQuotas(of: names, Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), completion: done)
+            admin.alterQuotas(
+                of: names, values: Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), completion: done)
         }
         let shown = removed.map { key in quotas.first { $0.key == key }?.name ?? key }
         session.printDiagnostic("removed from \(QuotaInfo.text(names)): \(shown.joined(separator: ", "))")

@@ -1,6 +1,6 @@
-// Limits the replication traffic of a reassignment (KIP-73). Each involved broker gets the rate, each topic the list of throttled
-// replicas. The command sets them before the reassignments start and removes them when they are complete. After an interruption,
-// the next command or `--clear-throttle` removes them.
+// Limits the replication traffic of a reassignment (KIP-73). Each involved broker gets the rate, each topic the list of
+// throttled replicas. The command sets them before the reassignments start and removes them when they are complete.
+// After an interruption, the next command or `--clear-throttle` removes them.
 
 import Basics
 import Client
@@ -13,7 +13,9 @@ struct ReassignThrottle {
     private static let followers = "follower.replication.throttled.replicas"
 
     static let options = [
-        OptionSpec("--throttle", value: "BYTES", "Limit the replication traffic of each broker to bytes per second, such as 10M."),
+        OptionSpec(
+            "--throttle", value: "BYTES",
+            help: "Limit the replication traffic of each broker to bytes per second, such as 10M."),
         OptionSpec("--clear-throttle", "Remove the throttle of an interrupted command from the topics, or from all."),
     ]
 
@@ -21,13 +23,13 @@ struct ReassignThrottle {
     let moves: [PlannedReassignment]
 
     /// Makes the throttle for the options. Returns nil without `--throttle`.
-    init?(_ arguments: Arguments, _ moves: [PlannedReassignment]) throws(UsageError) {
+    init?(_ arguments: Arguments, moves: [PlannedReassignment]) throws(UsageError) {
         guard let text = arguments.value("--throttle") else { return nil }
         guard let rate = ByteSize.bytes(text), rate > 0 else {
             throw UsageError(description: "--throttle \(text): expected bytes per second, such as 500000, 512K or 10M")
         }
         bytesPerSecond = rate
-        self.moves = moves.filter(\.copies)
+        self.moves = moves.filter(\.copiesData)
     }
 
     // MARK: Setting
@@ -36,15 +38,18 @@ struct ReassignThrottle {
         guard !moves.isEmpty else { return }
         for (topic, moves) in byTopic {
             let changes = [
-                ConfigChange(ReassignThrottle.leaders, .set, replicas(moves) { $0.from }),
+                ConfigChange(ReassignThrottle.leaders, operation: .set, value: replicas(moves) { $0.from }),
                 ConfigChange(
-                    ReassignThrottle.followers, .set, replicas(moves) { move in move.to.filter { !move.from.contains($0) } }),
+                    ReassignThrottle.followers, operation: .set,
+                    value: replicas(moves) { move in move.to.filter { !move.from.contains($0) } }),
             ]
-            try ReassignThrottle.alter(session, .topic(topic), changes)
+            try ReassignThrottle.alter(session, resource: .topic(topic), changes: changes)
         }
         for broker in brokers {
-            let changes = ReassignThrottle.rates.map { ConfigChange($0, .set, String(bytesPerSecond)) }
-            try ReassignThrottle.alter(session, .broker(broker), changes)
+            let changes = ReassignThrottle.rates.map {
+                ConfigChange($0, operation: .set, value: String(bytesPerSecond))
+            }
+            try ReassignThrottle.alter(session, resource: .broker(broker), changes: changes)
         }
         session.printDiagnostic("replication is limited to \(bytesPerSecond) bytes per second for each broker")
     }
@@ -55,14 +60,17 @@ struct ReassignThrottle {
         if !moves.isEmpty { session.printDiagnostic("the throttle was removed") }
     }
 
-    /// Removes the lists of `topics`, and the rates of those of `brokers` that throttle no other topic.
+    /// Removes the throttled-replica lists of `topics`, and the rate limit of each of `brokers` that throttles no other
+    /// topic.
     static func clear(_ session: Session, topics: [String], brokers: [NodeId]) throws {
-        let lists = [leaders, followers].map { ConfigChange($0, .delete, nil) }
-        for topic in topics { try alter(session, .topic(topic), lists) }
-        let values = rates.map { ConfigChange($0, .delete, nil) }
+        let lists = [leaders, followers].map { ConfigChange($0, operation: .delete, value: nil) }
+        for topic in topics { try alter(session, resource: .topic(topic), changes: lists) }
+        let values = rates.map { ConfigChange($0, operation: .delete, value: nil) }
         let others = try throttledReplicas(session, except: topics)
-        let needed = brokers.filter { broker in others.contains { $0.names(broker: broker.rawValue) } }
-        for broker in brokers where !needed.contains(broker) { try alter(session, .broker(broker), values) }
+        let needed = brokers.filter { broker in others.contains { $0.includes(broker: broker.rawValue) } }
+        for broker in brokers where !needed.contains(broker) {
+            try alter(session, resource: .broker(broker), changes: values)
+        }
         guard !needed.isEmpty else { return }
         let names = needed.map { "\($0)" }.joined(separator: ", ")
         session.printDiagnostic("the limit of broker \(names) stays, since other topics are throttled there")
@@ -76,21 +84,23 @@ struct ReassignThrottle {
         }
     }
 
-    /// Changes a configuration through any broker, since the owner may be stopped.
-    private static func alter(_ session: Session, _ resource: ConfigResource, _ changes: [ConfigChange]) throws {
-        try session.admin { $0.alterConfigs(resource, changes, by: .any, completion: $1) }
+    /// Sends the configuration change to any broker, since the affected broker may be stopped.
+    private static func alter(_ session: Session, resource: ConfigResource, changes: [ConfigChange]) throws {
+        try session.admin { $0.alterConfigs(resource, changes: changes, by: .any, completion: $1) }
     }
 
     // MARK: Affected replicas
 
     private var byTopic: [(topic: String, moves: [PlannedReassignment])] {
-        Dictionary(grouping: moves, by: \.partition.topic).sorted { $0.key < $1.key }.map { (topic: $0.key, moves: $0.value) }
+        Dictionary(grouping: moves, by: \.partition.topic).sorted { $0.key < $1.key }.map {
+            (topic: $0.key, moves: $0.value)
+        }
     }
 
     /// The brokers that send or receive replicas.
     private var brokers: [NodeId] { Set(moves.flatMap { $0.from + $0.to }).sorted() }
 
-    private func replicas(_ moves: [PlannedReassignment], _ nodes: (PlannedReassignment) -> [NodeId]) -> String {
+    private func replicas(_ moves: [PlannedReassignment], nodes: (PlannedReassignment) -> [NodeId]) -> String {
         moves.flatMap { move in nodes(move).map { "\(move.partition.partition):\($0)" } }.joined(separator: ",")
     }
 }

@@ -1,4 +1,4 @@
-// `martlet token …`: delegation tokens, by which programs log in for a user without knowing the password.
+// `martlet token …`: manages delegation tokens, which let applications authenticate as a user without the password.
 
 import AdminClient
 import Basics
@@ -8,7 +8,8 @@ package import CommandKit
 
 package enum TokenCommand {
     package static let spec = CommandSpec(
-        name: "token", summary: "Create, renew, expire and list delegation tokens.", subcommands: [create, renew, expire, list])
+        name: "token", summary: "Create, renew, expire and list delegation tokens.",
+        subcommands: [create, renew, expire, list])
 
     private static let create = CommandSpec(
         name: "create", aliases: ["add"], summary: "Create a token for your user, and print the login with it.",
@@ -17,10 +18,11 @@ package enum TokenCommand {
             the secret of a token again but its owner and who may renew it. A client that has logged in by a token gets no other one.
             """,
         options: [
-            OptionSpec("--owner", value: "USER", "Create the token for another user, if you may."),
-            OptionSpec("--renewer", value: "USER", "A user that may renew the token, too; can be repeated."),
+            OptionSpec("--owner", value: "USER", help: "Create the token for another user, if you may."),
+            OptionSpec("--renewer", value: "USER", help: "A user that may renew the token, too; can be repeated."),
             OptionSpec(
-                "--max-life", value: "TIME", "The time after which nobody can renew the token. Default: that of the cluster."),
+                "--max-life", value: "TIME",
+                help: "The time after which nobody can renew the token. Default: that of the cluster."),
             CommandSpec.outputOption,
         ],
         examples: [
@@ -29,12 +31,13 @@ package enum TokenCommand {
         ], run: runCreate)
 
     @Sendable private static func runCreate(_ arguments: Arguments) throws {
-        let (life, isJson) = (try arguments.duration("--max-life"), try arguments.wantsJson())
+        let lifetime = try arguments.duration("--max-life")
+        let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
         let token = try session.admin {
             $0.createToken(
                 owner: arguments.value("--owner").map(Principal.init(user:)),
-                renewers: arguments.all("--renewer").map(Principal.init(user:)), lifeMax: life, completion: $1)
+                renewers: arguments.all("--renewer").map(Principal.init(user:)), maxLifetime: lifetime, completion: $1)
         }
         let secret = Base64.encode(token.secret)
         session.printDiagnostic(
@@ -51,30 +54,32 @@ package enum TokenCommand {
 
     private static var columns: [Listing<DelegationTokenInfo>.Column] {
         [
-            .both("ID", "id") { .string($0.id) }, .both("OWNER", "owner", { .string("\($0.owner)") }, cell: \.owner.name),
+            .both("ID", key: "id") { .string($0.id) },
+            .both("OWNER", key: "owner", value: { .string("\($0.owner)") }, cell: \.owner.name),
             .json("renewers") { .array($0.renewers.map { .string("\($0)") }) },
             .table("RENEWERS") { $0.renewers.map(\.name).joined(separator: ",") },
-            .both("EXPIRES", "expires") { .string(TimeExpression.text($0.expiresAt)) },
-            .both("ENDS", "ends") { .string(TimeExpression.text($0.endsAt)) },
+            .both("EXPIRES", key: "expires") { .string(TimeExpression.text($0.expiresAt)) },
+            .both("ENDS", key: "ends") { .string(TimeExpression.text($0.endsAt)) },
         ]
     }
 
     private static let renew = CommandSpec(
         name: "renew", summary: "Let a token live longer.", arguments: "ID",
-        options: [OptionSpec("--for", value: "TIME", "How long from now on. Default: as long as a new token.")],
+        options: [OptionSpec("--for", value: "TIME", help: "How long from now on. Default: as long as a new token.")],
         examples: [("martlet token renew hVq3…", "renew a token for another day")],
         run: { arguments in
-            try change(arguments, "--for") { admin, secret, period, done in
+            try change(arguments, option: "--for") { admin, secret, period, done in
                 admin.renewToken(secret, for: period, completion: done)
             }
         })
 
     private static let expire = CommandSpec(
         name: "expire", aliases: ["delete", "rm"], summary: "End a token, at once or soon. Its open connections stay.",
-        arguments: "ID", options: [OptionSpec("--in", value: "TIME", "The time that the token has left. Default: none.")],
+        arguments: "ID",
+        options: [OptionSpec("--in", value: "TIME", help: "The time that the token has left. Default: none.")],
         examples: [("martlet token expire hVq3…", "delete a token")],
         run: { arguments in
-            try change(arguments, "--in") { admin, secret, period, done in
+            try change(arguments, option: "--in") { admin, secret, period, done in
                 admin.expireToken(secret, after: period, completion: done)
             }
         })
@@ -82,12 +87,12 @@ package enum TokenCommand {
     private typealias Change =
         @Sendable (Admin, [UInt8], Duration?, @escaping ResultHandler<Timestamp>) -> Void
 
-    private static func change(_ arguments: Arguments, _ option: String, _ change: @escaping Change) throws {
+    private static func change(_ arguments: Arguments, option: String, change: @escaping Change) throws {
         let id = try arguments.only("ID")
         let period = try arguments.duration(option)
         let session = try Session(arguments)
         guard let token = try tokens(session).first(where: { $0.id == id }) else {
-            throw Failure("there is no token \(id) that you may change", .notFound)
+            throw Failure("there is no token \(id) that you may change", code: .notFound)
         }
         let end = try session.admin { admin, done in change(admin, token.secret, period, done) }
         session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(end))")

@@ -1,4 +1,4 @@
-// `martlet transaction …`: transactions of producers, those that hang, and their end by hand.
+// `martlet transaction …`: lists and describes transactions, finds hanging ones, and aborts them.
 
 import AdminClient
 import Basics
@@ -10,18 +10,21 @@ import Reactor
 
 package enum TransactionCommand {
     package static let spec = CommandSpec(
-        name: "transaction", aliases: ["transactions", "txn"], summary: "List and describe transactions, and end those that hang.",
+        name: "transaction", aliases: ["transactions", "txn"],
+        summary: "List and describe transactions, and end those that hang.",
         subcommands: [list, describe, findHanging, abort])
 
-    private static let states = ["empty", "ongoing", "prepare-commit", "prepare-abort", "complete-commit", "complete-abort"]
+    private static let states = [
+        "empty", "ongoing", "prepare-commit", "prepare-abort", "complete-commit", "complete-abort",
+    ]
 
     // MARK: List
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the transactional ids with their states.",
         options: [
-            OptionSpec("--state", value: "STATE", choices: states, "Only ids in this state. May be repeated."),
-            OptionSpec("--older-than", value: "TIME", "Only transactions that began so long ago, such as 10m."),
+            OptionSpec("--state", value: "STATE", choices: states, help: "Only ids in this state. May be repeated."),
+            OptionSpec("--older-than", value: "TIME", help: "Only transactions that began so long ago, such as 10m."),
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
@@ -42,20 +45,23 @@ package enum TransactionCommand {
         }
         try Listing(
             found,
-            .both("ID", "transactionalId") { .string($0.transactionalId) }, .both("PRODUCER", "producerId") { .int($0.producerId) },
-            .both("STATE", "state") { .string($0.state) }, .both("COORDINATOR", "coordinator") { .int($0.coordinator.rawValue) }
+            .both("ID", key: "transactionalId") { .string($0.transactionalId) },
+            .both("PRODUCER", key: "producerId") { .int($0.producerId) },
+            .both("STATE", key: "state") { .string($0.state) },
+            .both("COORDINATOR", key: "coordinator") { .int($0.coordinator.rawValue) }
         ).print(arguments)
     }
 
     // MARK: Describe
 
     private static let describe = CommandSpec(
-        name: "describe", summary: "Print the state of transactional ids, and the partitions of their open transactions.",
+        name: "describe",
+        summary: "Print the state of transactional ids, and the partitions of their open transactions.",
         arguments: "ID…", options: [CommandSpec.outputOption],
         examples: [("martlet transaction describe payments-1", "print what a producer has open")], run: runDescribe)
 
     @Sendable private static func runDescribe(_ arguments: Arguments) throws {
-        _ = try arguments.required(0, "ID")
+        _ = try arguments.required(0, name: "ID")
         let session = try Session(arguments)
         let found = try arguments.positional.map { try session.transaction($0) }
         if try arguments.wantsJson() {
@@ -68,7 +74,10 @@ package enum TransactionCommand {
                 ["id", entry.transactionalId.printable], ["producer", "\(entry.producerId), epoch \(entry.epoch)"],
                 ["state", entry.state], ["timeout", TimeExpression.text(entry.timeout)],
                 ["began", entry.start.map(TimeExpression.text) ?? "-"],
-                ["partitions", entry.partitions.isEmpty ? "-" : entry.partitions.map { "\($0)" }.joined(separator: " ")],
+                [
+                    "partitions",
+                    entry.partitions.isEmpty ? "-" : entry.partitions.map { "\($0)" }.joined(separator: " "),
+                ],
             ]
             try TextTable.printText(table.text(withHeadings: false))
         }
@@ -88,17 +97,19 @@ package enum TransactionCommand {
 
     private static let ageOption = OptionSpec(
         "--older-than", value: "TIME",
-        "Only transactions without a new record for this time. Default: 15m, the longest timeout of producers.")
+        help: "Only transactions without a new record for this time. Default: 15m, the longest timeout of producers.")
 
     private static let findHanging = CommandSpec(
-        name: "find-hanging", summary: "Find transactions that are open in a partition, and that no coordinator will end.",
+        name: "find-hanging",
+        summary: "Find transactions that are open in a partition, and that no coordinator will end.",
         details: """
             Readers of committed records stop before an open transaction. A coordinator ends each one that it knows of, at the latest when
             its timeout is over. What this command prints was left behind, for example by a broker that lost records; `martlet transaction
             abort --partition` ends it.
             """,
         options: [
-            OptionSpec("--topic", value: "TOPIC", "Only the partitions of this topic. May be repeated."), ageOption,
+            OptionSpec("--topic", value: "TOPIC", help: "Only the partitions of this topic. May be repeated."),
+            ageOption,
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [("martlet transaction find-hanging", "search the whole cluster")], run: runFindHanging)
@@ -109,8 +120,10 @@ package enum TransactionCommand {
         let found = try session.hangingTransactions(in: arguments.all("--topic"), age: age)
         try Listing(
             found,
-            .both("PARTITION", "partition") { .string("\($0.partition)") }, .both("PRODUCER", "producerId") { .int($0.producerId) },
-            .both("EPOCH", "epoch") { .int($0.epoch) }, .both("START", "startOffset") { .int($0.start.rawValue) },
+            .both("PARTITION", key: "partition") { .string("\($0.partition)") },
+            .both("PRODUCER", key: "producerId") { .int($0.producerId) },
+            .both("EPOCH", key: "epoch") { .int($0.epoch) },
+            .both("START", key: "startOffset") { .int($0.start.rawValue) },
             .json("lastTimestampMs") { .int($0.lastTimestamp.milliseconds) },
             .table("LAST RECORD") { TimeExpression.text($0.lastTimestamp) }
         ).print(arguments)
@@ -120,14 +133,16 @@ package enum TransactionCommand {
     // MARK: Abort
 
     private static let abort = CommandSpec(
-        name: "abort", summary: "Abort the open transaction of a producer, or one that hangs in a partition.", arguments: "[ID]",
+        name: "abort", summary: "Abort the open transaction of a producer, or one that hangs in a partition.",
+        arguments: "[ID]",
         details: """
             With an ID the coordinator aborts the transaction in all its partitions, and the producer can do nothing more: its program must
             begin anew. --partition is for what `find-hanging` prints, which no coordinator knows.
             """,
         options: [
-            OptionSpec("--partition", value: "TOPIC:N", "The partition in which a transaction hangs."),
-            OptionSpec("--start", "--start-offset", value: "OFFSET", "Its first offset, as find-hanging prints it."),
+            OptionSpec("--partition", value: "TOPIC:N", help: "The partition in which a transaction hangs."),
+            OptionSpec(
+                "--start", "--start-offset", value: "OFFSET", help: "Its first offset, as find-hanging prints it."),
         ],
         examples: [
             ("martlet transaction abort payments-1", "abort what a producer has open"),
@@ -137,20 +152,24 @@ package enum TransactionCommand {
     @Sendable private static func runAbort(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         guard let text = arguments.value("--partition") else {
-            let id = try arguments.required(0, "ID")
+            let id = try arguments.required(0, name: "ID")
             let session = try Session(arguments)
             // The id must exist: the coordinator would create an unknown one.
             let known = try session.transaction(id)
             guard known.state == "Ongoing" else {
                 return session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
             }
-            let coordinator = session.coordinator(of: id, .transactions)
+            let coordinator = session.coordinator(of: id, kind: .transactions)
             try session.admin { $0.fenceProducer(coordinator.value, completion: $1) }
             session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
             return
         }
-        guard arguments.positional.isEmpty else { throw UsageError(description: "expected either an ID or --partition") }
-        guard let colon = text.lastIndex(where: { ":-".contains($0) }), let number = Int32(text[text.index(after: colon)...]) else {
+        guard arguments.positional.isEmpty else {
+            throw UsageError(description: "expected either an ID or --partition")
+        }
+        guard let colon = text.lastIndex(where: { ":-".contains($0) }),
+            let number = Int32(text[text.index(after: colon)...])
+        else {
             throw UsageError(description: "--partition \(text): expected a topic and a partition, such as orders:3")
         }
         let partition = TopicPartition(String(text[..<colon]), number)
@@ -160,7 +179,7 @@ package enum TransactionCommand {
         let session = try Session(arguments)
         let open = try session.openTransactions(in: [partition])
         guard let found = open.first(where: { $0.start.rawValue == Int64(start) }) else {
-            throw Failure("no transaction is open in \(partition) from offset \(start) on", .notFound)
+            throw Failure("no transaction is open in \(partition) from offset \(start) on", code: .notFound)
         }
         try session.admin { $0.abort(found, completion: $1) }
         session.printDiagnostic("the transaction in \(partition) is aborted")
@@ -169,7 +188,7 @@ package enum TransactionCommand {
 
 extension Session {
     fileprivate func transaction(_ id: String) throws -> DescribedTransaction {
-        let coordinator = coordinator(of: id, .transactions)
+        let coordinator = coordinator(of: id, kind: .transactions)
         return try admin { $0.describeTransaction(coordinator.value, completion: $1) }
     }
 
@@ -179,22 +198,22 @@ extension Session {
         return try admin { $0.openTransactions(in: partitions, completion: $1) }
     }
 
-    /// Returns the open transactions whose last record is older than `age`, and that their coordinator does not know or has
-    /// ended.
+    /// Returns the open transactions whose last record is older than `age`, and that their coordinator does not know or
+    /// has ended.
     fileprivate func hangingTransactions(in topics: [String], age: Duration) throws -> [OpenTransaction] {
         let found: [TopicInfo] = try admin {
             topics.isEmpty ? $0.listTopics(completion: $1) : $0.describeTopics(topics, completion: $1)
         }
         let partitions = found.flatMap(\.topicPartitions)
         let limit = SystemClock().wallClock.milliseconds - age.wholeMilliseconds
-        let late = try openTransactions(in: partitions).filter { $0.lastTimestamp.milliseconds <= limit }
-        guard !late.isEmpty else { return [] }
+        let stale = try openTransactions(in: partitions).filter { $0.lastTimestamp.milliseconds <= limit }
+        guard !stale.isEmpty else { return [] }
         let known: [ListedTransactionalId] = try admin { $0.listTransactions(completion: $1) }
         var owned: [Int64: Set<TopicPartition>] = [:]
-        for producerId in Set(late.map(\.producerId)) {
+        for producerId in Set(stale.map(\.producerId)) {
             guard let id = known.first(where: { $0.producerId == producerId })?.transactionalId else { continue }
             owned[producerId] = Set(try transaction(id).partitions)
         }
-        return late.filter { !(owned[$0.producerId]?.contains($0.partition) ?? false) }
+        return stale.filter { !(owned[$0.producerId]?.contains($0.partition) ?? false) }
     }
 }

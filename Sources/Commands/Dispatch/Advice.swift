@@ -1,4 +1,4 @@
-// The message that ends a command: the cause, and what mends it.
+// Builds the error message of a failed command: the cause plus a suggested fix.
 
 import Basics
 import Client
@@ -8,7 +8,7 @@ import Environment
 import Security
 import WireProtocol
 
-struct Advice {
+struct ErrorAdvice {
     private let arguments: Arguments
 
     init(_ arguments: Arguments) { self.arguments = arguments }
@@ -17,21 +17,25 @@ struct Advice {
         let failure = error as? Failure
         guard let cause = failure?.cause ?? error as? ClientError else { return "\(error)" }
         let properties = (try? arguments.properties()) ?? [:]
-        if case .refused(let code, let text) = cause, let missing = MissingRight(code, text, arguments) {
-            return missing.text(for: SecurityProperties.user(properties), code)
+        if case .refused(let code, let text) = cause,
+            let missing = MissingPermission(code, text: text, arguments: arguments)
+        {
+            return missing.text(for: SecurityProperties.user(properties), code: code)
         }
-        let remedy = remedy(for: cause, "\(error)", properties) ?? failure?.remedy
+        let remedy = remedy(for: cause, text: "\(error)", properties: properties) ?? failure?.remedy
         return "\(error)" + (remedy.map { "; \($0)" } ?? "")
     }
 
-    private func remedy(for cause: ClientError, _ text: String, _ properties: [String: String]) -> String? {
+    private func remedy(for cause: ClientError, text: String, properties: [String: String]) -> String? {
         if let error = cause.connectionError {
             let bootstrap = (try? arguments.bootstrap(properties)) ?? []
             return ConnectionAdvice(properties, bootstrap: bootstrap).remedy(for: error)
         }
         guard case .refused(let code, _) = cause else { return nil }
-        // Martlet's controller knows every key in the table.
-        if let key = text.split(separator: "Unknown topic config name: ").dropFirst().first?.prefix(while: { !$0.isWhitespace }),
+        // This release supports every setting in the table, so the controller must be Kafka or an older release.
+        if let key = text.split(separator: "Unknown topic config name: ").dropFirst().first?.prefix(while: {
+            !$0.isWhitespace
+        }),
             KeyTable.topic[String(key)] != nil
         {
             return
@@ -47,25 +51,26 @@ struct Advice {
         return similar.map { "did you mean \($0.printable)?" }
     }
 
-    /// Returns the name in the cluster that is most similar to the one that `text` calls unknown.
-    private func similarName(in text: String, _ names: (Session) throws -> [String]) -> String? {
+    /// Returns the existing name closest to the one that the error message `text` reports as unknown.
+    private func similarName(in text: String, names: (Session) throws -> [String]) -> String? {
         guard let session = try? Session(arguments, isForAdvice: true), let known = try? names(session),
             let wrong = arguments.resourceNames.first(where: { text.contains($0) && !known.contains($0) })
         else { return nil }
-        return closest(to: wrong, known)
+        return closest(to: wrong, known: known)
     }
 
     private func similarSetting(in text: String) -> String? {
         let tables: [String: KeyTable] = ["topic": .topic, "group": .group, "cluster": .broker]
         guard let table = arguments.path.first.flatMap({ tables[$0] }) else { return nil }
-        let words = (arguments.positional + arguments.all("--config")).filter { $0.contains("=") }.map(Arguments.key)
-        guard let wrong = words.first(where: { table[$0] == nil && text.contains($0) }) else { return nil }
-        return closest(to: wrong, table.keys.map(\.name))
+        let settingNames = (arguments.positional + arguments.all("--config")).filter { $0.contains("=") }.map(
+            Arguments.key)
+        guard let wrong = settingNames.first(where: { table[$0] == nil && text.contains($0) }) else { return nil }
+        return closest(to: wrong, known: table.keys.map(\.name))
     }
 }
 
 extension Arguments {
-    /// Words that may name topics, groups or transactional ids, without their partitions.
+    /// Arguments that may be topics, groups or transactional IDs, without any partition suffix.
     var resourceNames: [String] {
         let options = ["--topic", "--group", "--transactional-id"].flatMap(all)
         return (positional + options).map { String($0.prefix { $0 != ":" }) }.filter { !$0.isEmpty }

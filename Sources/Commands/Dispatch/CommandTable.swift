@@ -11,69 +11,70 @@ package struct CommandTable: Sendable {
     /// `commands` in the order of the help; `completion` is added.
     package init(_ commands: [CommandSpec]) { all = commands + [CompletionCommand.spec(for: commands)] }
 
-    /// Runs the command that `words` begin with and returns its exit code.
-    package func run(_ words: [String], revision: String) -> Int32 {
-        guard let first = words.first else {
+    /// Runs the command that `tokens` begin with and returns its exit code.
+    package func run(_ tokens: [String], revision: String) -> Int32 {
+        guard let first = tokens.first else {
             Diagnostics.print(Help.overview(all))
             return Failure.Code.usage.rawValue
         }
         switch first {
-        case "--help", "-h", "help": return help(Array(words.dropFirst()))
-        case "--version", "-V", "version": return version(words, revision: revision)
+        case "--help", "-h", "help": return help(Array(tokens.dropFirst()))
+        case "--version", "-V", "version": return version(tokens, revision: revision)
         default: break
         }
-        guard let command = all.first(where: { $0.isCalled(first) }) else {
-            return complain([], "unknown command '\(first)'" + hint(words[...], all))
+        guard let command = all.first(where: { $0.hasName(first) }) else {
+            return reportUsageError([], reason: "unknown command '\(first)'" + hint(tokens[...], commands: all))
         }
-        return run(command, path: [command.name], words.dropFirst())
+        return run(command, path: [command.name], tokens: tokens.dropFirst())
     }
 
-    /// Returns what to write instead of `words`, the first of which is none of `commands`.
-    private func hint(_ words: ArraySlice<String>, _ commands: [CommandSpec], _ path: [String] = []) -> String {
-        let word = words.first ?? ""
+    /// Returns a suggestion for a command line whose first token matches none of `commands`.
+    private func hint(_ tokens: ArraySlice<String>, commands: [CommandSpec], path: [String] = []) -> String {
+        let word = tokens.first ?? ""
         if let command = Arguments.kcatModes[word] { return "; martlet \(command) does what kcat does with it" }
-        if let command = OtherTools.replacement(for: path + words) { return "; martlet \(command) does that" }
+        if let command = OtherTools.replacement(for: path + tokens) { return "; martlet \(command) does that" }
         let help = (["martlet"] + path + ["--help"]).joined(separator: " ")
-        return closest(to: word, commands.map(\.name)).map { "; did you mean \($0)?" } ?? "; see \(help)"
+        return closest(to: word, known: commands.map(\.name)).map { "; did you mean \($0)?" } ?? "; see \(help)"
     }
 
-    private func run(_ command: CommandSpec, path: [String], _ words: ArraySlice<String>) -> Int32 {
-        guard command.run == nil else { return call(command, path: path, words) }
-        guard let first = words.first, !["-h", "--help"].contains(first) else {
+    private func run(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) -> Int32 {
+        guard command.run == nil else { return call(command, path: path, tokens: tokens) }
+        guard let first = tokens.first, !["-h", "--help"].contains(first) else {
             let text = Help.text(command, path: path)
-            guard words.isEmpty else { return show(text) }
+            guard tokens.isEmpty else { return show(text) }
             Diagnostics.print(text)
             return Failure.Code.usage.rawValue
         }
-        guard let sub = command.subcommands.first(where: { $0.isCalled(first) }) else {
-            return complain(path, "unknown subcommand '\(first)'" + hint(words, command.subcommands, path))
+        guard let sub = command.subcommands.first(where: { $0.hasName(first) }) else {
+            return reportUsageError(
+                path, reason: "unknown subcommand '\(first)'" + hint(tokens, commands: command.subcommands, path: path))
         }
-        return run(sub, path: path + [sub.name], words.dropFirst())
+        return run(sub, path: path + [sub.name], tokens: tokens.dropFirst())
     }
 
-    private func call(_ command: CommandSpec, path: [String], _ words: ArraySlice<String>) -> Int32 {
+    private func call(_ command: CommandSpec, path: [String], tokens: ArraySlice<String>) -> Int32 {
         do throws(UsageError) {
-            let arguments = try Arguments(command, path: path, words)
+            let arguments = try Arguments(command, path: path, tokens: tokens)
             if arguments.wantsHelp { return show(Help.text(command, path: path)) }
             if command.arguments.isEmpty, !command.takesUnlistedArgument { try arguments.requireAtMost(0) }
-            return try run(command, path: path, arguments)
+            return try run(command, path: path, arguments: arguments)
         } catch {
-            return complain(path, "\(error)\nTry: martlet \(path.joined(separator: " ")) --help")
+            return reportUsageError(path, reason: "\(error)\nTry: martlet \(path.joined(separator: " ")) --help")
         }
     }
 
-    private func run(_ command: CommandSpec, path: [String], _ arguments: Arguments) throws(UsageError) -> Int32 {
+    private func run(_ command: CommandSpec, path: [String], arguments: Arguments) throws(UsageError) -> Int32 {
         do {
             return try command.run?(arguments) ?? 0
         } catch let error as UsageError {
             throw error
         } catch {
-            Diagnostics.print("martlet \(path.joined(separator: " ")): \(Advice(arguments).text(of: error))")
+            Diagnostics.print("martlet \(path.joined(separator: " ")): \(ErrorAdvice(arguments).text(of: error))")
             return Failure.exitCode(of: error)
         }
     }
 
-    private func complain(_ path: [String], _ reason: String) -> Int32 {
+    private func reportUsageError(_ path: [String], reason: String) -> Int32 {
         Diagnostics.print("\((["martlet"] + path).joined(separator: " ")): \(reason)")
         return Failure.Code.usage.rawValue
     }
@@ -83,23 +84,24 @@ package struct CommandTable: Sendable {
         return 0
     }
 
-    private func help(_ words: [String]) -> Int32 {
-        guard let first = words.first, var command = all.first(where: { $0.isCalled(first) }) else {
+    private func help(_ tokens: [String]) -> Int32 {
+        guard let first = tokens.first, var command = all.first(where: { $0.hasName(first) }) else {
             return show(Help.overview(all))
         }
         var path = [command.name]
-        for word in words.dropFirst() {
-            guard let sub = command.subcommands.first(where: { $0.isCalled(word) }) else { break }
+        for word in tokens.dropFirst() {
+            guard let sub = command.subcommands.first(where: { $0.hasName(word) }) else { break }
             command = sub
             path.append(sub.name)
         }
         return show(Help.text(command, path: path))
     }
 
-    private func version(_ words: [String], revision: String) -> Int32 {
-        let isJson = words.contains("json") || words.contains("-o=json") || words.contains("--output=json")
+    private func version(_ tokens: [String], revision: String) -> Int32 {
+        let isJson = tokens.contains("json") || tokens.contains("-o=json") || tokens.contains("--output=json")
         guard !isJson else {
-            return show(Json.object([("version", .string(programVersion)), ("revision", .string(revision))]).text + "\n")
+            return show(
+                Json.object([("version", .string(programVersion)), ("revision", .string(revision))]).text + "\n")
         }
         return show("martlet \(programVersion)\(revision.isEmpty ? "" : " (\(revision))")\n")
     }

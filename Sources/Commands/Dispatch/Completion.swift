@@ -1,6 +1,6 @@
-// Computes the candidates for the completion scripts of the shells. Commands, options and values come from the command table;
-// topics, groups and brokers come from the cluster. If the cluster does not respond quickly, there are no candidates and no
-// message.
+// Computes the candidates for the completion scripts of the shells. Commands, options and values come from the command
+// table; topics, groups and brokers come from the cluster. If the cluster does not respond quickly, there are no
+// candidates and no message.
 
 import AdminClient
 import Basics
@@ -48,10 +48,13 @@ struct Completion {
 
     /// Returns the candidates for the last word.
     func result() -> Result {
-        var (rest, command, path) = (before, CommandSpec?.none, [String]())
+        var rest = before
+        var command: CommandSpec?
+        var path: [String] = []
         var commands = known
-        while let word = rest.first, let next = commands.first(where: { $0.isCalled(word) }) {
-            (command, commands) = (next, next.subcommands)
+        while let word = rest.first, let next = commands.first(where: { $0.hasName(word) }) {
+            command = next
+            commands = next.subcommands
             path.append(next.name)
             rest = rest.dropFirst()
         }
@@ -63,55 +66,64 @@ struct Completion {
         }
         guard command.run != nil else {
             return rest.isEmpty
-                ? list(commands.map { Candidate(word: $0.name, meaning: $0.summary) } + options(command)) : .candidates([])
+                ? list(commands.map { Candidate(word: $0.name, meaning: $0.summary) } + options(command))
+                : .candidates([])
         }
-        return argument(of: command, path, rest)
+        return argument(of: command, path: path, words: rest)
     }
 
     private func options(_ command: CommandSpec) -> [Candidate] {
         command.allOptions.flatMap { option in option.names.map { Candidate(word: $0, meaning: option.help) } }
     }
 
-    private func list(_ candidates: [Candidate]) -> Result { .candidates(candidates.filter { $0.word.hasPrefix(current) }) }
+    private func list(_ candidates: [Candidate]) -> Result {
+        .candidates(candidates.filter { $0.word.hasPrefix(current) })
+    }
 
     // MARK: Arguments and options
 
-    private func argument(of command: CommandSpec, _ path: [String], _ words: ArraySlice<String>) -> Result {
+    private func argument(of command: CommandSpec, path: [String], words: ArraySlice<String>) -> Result {
         var positional: [String] = []
-        var open: OptionSpec?
+        var pendingOption: OptionSpec?
         var areOptionsOver = false
         for word in words {
-            if open != nil {
-                open = nil
+            if pendingOption != nil {
+                pendingOption = nil
             } else if word == "--" {
                 areOptionsOver = true
             } else if !areOptionsOver, word.hasPrefix("-"), word != "-" {
-                open = word.contains("=") ? nil : command.option(word).flatMap { $0.value == nil ? nil : $0 }
+                pendingOption = word.contains("=") ? nil : command.option(word).flatMap { $0.value == nil ? nil : $0 }
             } else {
                 positional.append(word)
             }
         }
-        if let open { return values(of: kind(of: open), "", path, words, positional) }
+        if let pendingOption {
+            return values(of: kind(of: pendingOption), prefix: "", path: path, words: words, positional: positional)
+        }
         if !areOptionsOver, current.hasPrefix("-") {
-            guard let equals = current.firstIndex(of: "="), let option = command.option(String(current[..<equals])) else {
+            guard let equals = current.firstIndex(of: "="), let option = command.option(String(current[..<equals]))
+            else {
                 return list(options(command))
             }
-            return values(of: kind(of: option), String(current[...equals]), path, words, positional)
+            return values(
+                of: kind(of: option), prefix: String(current[...equals]), path: path, words: words,
+                positional: positional)
         }
         let kind = kind(of: command.arguments, at: positional.count)
         if case .none = kind, current.isEmpty { return list(options(command)) }
-        return values(of: kind, "", path, words, positional)
+        return values(of: kind, prefix: "", path: path, words: words, positional: positional)
     }
 
     private func kind(of option: OptionSpec) -> Kind {
         guard option.choices.isEmpty else { return .words(option.choices) }
         // The names of client properties and the keys of records cannot be completed.
-        return ["KEY", "NAME"].contains(option.value) || option.names.contains("-X") ? .none : kind(of: option.value ?? "")
+        return ["KEY", "NAME"].contains(option.value) || option.names.contains("-X")
+            ? .none : kind(of: option.value ?? "")
     }
 
     /// Returns the kind of argument `index`. The last argument of a usage with … may be repeated.
     private func kind(of usage: String, at index: Int) -> Kind {
-        // Only the first of several usages counts.
+        // Use only the first of several alternative usages.
         let words = (usage.firstRange(of: " | ").map { usage[..<$0.lowerBound] } ?? usage[...]).split(separator: " ")
         if index < words.count { return kind(of: String(words[index])) }
         guard let last = words.last, last.contains("…") else { return .none }
@@ -132,7 +144,7 @@ struct Completion {
     // MARK: Values
 
     private func values(
-        of kind: Kind, _ prefix: String, _ path: [String], _ words: ArraySlice<String>, _ positional: [String]
+        of kind: Kind, prefix: String, path: [String], words: ArraySlice<String>, positional: [String]
     ) -> Result {
         let found: [Candidate]
         switch kind {
@@ -141,7 +153,8 @@ struct Completion {
         case .files: return .files
         case .words(let choices): found = choices.map { Candidate(word: $0) }
         case .settings(let withValue): found = settings(path, withValue: withValue)
-        case .topics, .groups, .nodes: found = names(kind, path, words).filter { !positional.contains($0.word) }
+        case .topics, .groups, .nodes:
+            found = names(kind, path: path, words: words).filter { !positional.contains($0.word) }
         }
         return list(found.map { Candidate(word: prefix + $0.word, meaning: $0.meaning) })
     }
@@ -165,10 +178,11 @@ struct Completion {
     }
 
     /// Returns names from the cluster. Names that a shell would need quotes for are left out.
-    private func names(_ kind: Kind, _ path: [String], _ words: ArraySlice<String>) -> [Candidate] {
+    private func names(_ kind: Kind, path: [String], words: ArraySlice<String>) -> [Candidate] {
         guard let list = known.first(where: { $0.name == "topic" })?.subcommands.first(where: { $0.name == "list" }),
-            let connection = connectionWords(path, words),
-            let arguments = try? Arguments(list, path: [], (connection + ["--timeout", Completion.timeout, "-q"])[...]),
+            let connection = connectionArguments(path, words: words),
+            let arguments = try? Arguments(
+                list, path: [], tokens: (connection + ["--timeout", Completion.timeout, "-q"])[...]),
             let session = try? Session(arguments)
         else { return [] }
         let names: [String]? =
@@ -185,12 +199,12 @@ struct Completion {
         return plain.map { Candidate(word: $0) }
     }
 
-    /// Returns the options of the unfinished command line that say how to connect, or nil if it is invalid: then no cluster is asked,
-    /// since it could be the wrong one.
-    private func connectionWords(_ path: [String], _ words: ArraySlice<String>) -> [String]? {
+    /// Returns the connection options of the partial command line. Returns nil if it cannot be parsed, to avoid
+    /// querying the wrong cluster.
+    private func connectionArguments(_ path: [String], words: ArraySlice<String>) -> [String]? {
         var command: CommandSpec?
         for name in path { command = (command?.subcommands ?? known).first { $0.name == name } }
         // The word to complete may be the value of an option.
-        return command.flatMap { try? Arguments($0, path: path, words + [current]) }?.connectionWords
+        return command.flatMap { try? Arguments($0, path: path, tokens: words + [current]) }?.connectionArguments
     }
 }

@@ -1,5 +1,5 @@
-// `martlet completion SHELL` prints completion scripts. The scripts call `martlet completion --words` for the candidates, so they
-// always match the installed program and the cluster.
+// `martlet completion SHELL` prints completion scripts. The scripts call `martlet completion --words` for the
+// candidates, so they always match the installed program and the cluster.
 
 import CommandKit
 import Reactor
@@ -16,23 +16,30 @@ enum CompletionCommand {
             options: [OptionSpec("--words", "Print the candidates for the last argument. The scripts use this.")],
             examples: [
                 ("source <(martlet completion bash)", "enable completion in this shell"),
-                ("martlet completion zsh > ~/.zfunc/_martlet", "enable completion in every zsh with ~/.zfunc in its fpath"),
-                ("martlet completion fish > ~/.config/fish/completions/martlet.fish", "enable completion in every fish"),
+                (
+                    "martlet completion zsh > ~/.zfunc/_martlet",
+                    "enable completion in every zsh with ~/.zfunc in its fpath"
+                ),
+                (
+                    "martlet completion fish > ~/.config/fish/completions/martlet.fish",
+                    "enable completion in every fish"
+                ),
             ],
-            isClient: false, run: { try run($0, commands + [spec(for: commands)]) })
+            isClient: false, run: { try run($0, commands: commands + [spec(for: commands)]) })
     }
 
-    private static func run(_ arguments: Arguments, _ commands: [CommandSpec]) throws {
+    private static func run(_ arguments: Arguments, commands: [CommandSpec]) throws {
         if arguments.has("--words") {
             switch Completion(arguments.positional, of: commands).result() {
             case .files: try TextTable.printText(":files\n")
             case .candidates(let found):
-                try TextTable.printText(found.map { $0.meaning.isEmpty ? $0.word + "\n" : "\($0.word)\t\($0.meaning)\n" }.joined())
+                try TextTable.printText(
+                    found.map { $0.meaning.isEmpty ? $0.word + "\n" : "\($0.word)\t\($0.meaning)\n" }.joined())
             }
             return
         }
         try arguments.requireAtMost(1)
-        let shell = try arguments.required(0, "the name of the shell (bash, zsh or fish)")
+        let shell = try arguments.required(0, name: "the name of the shell (bash, zsh or fish)")
         switch shell {
         case "bash": try TextTable.printText(bash)
         case "zsh": try TextTable.printText(zsh)

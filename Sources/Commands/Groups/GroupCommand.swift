@@ -11,7 +11,8 @@ package enum GroupCommand {
     package static let spec = CommandSpec(
         name: "group", summary: "List, describe, explain, pause, reset and delete groups.",
         subcommands: [
-            list, describe, members, SettingsOwner.group.settings, SettingsOwner.group.set, SettingsOwner.group.unset,
+            list, describe, members, SettingsCommand.group.settings, SettingsCommand.group.set,
+            SettingsCommand.group.unset,
             GroupExplain.spec, GroupPause.pause, GroupPause.resume, GroupReset.spec, delete,
             deleteOffsets,
         ])
@@ -27,13 +28,14 @@ package enum GroupCommand {
         options: CommandSpec.listOptions + [
             OptionSpec(
                 "--state", "--states", value: "STATE,…", choices: states,
-                "List only groups in these states, such as Stable or Empty."),
+                help: "List only groups in these states, such as Stable or Empty."),
             OptionSpec(
-                "--type", "--types", value: "TYPE,…", choices: types, "List only groups of these types."),
+                "--type", "--types", value: "TYPE,…", choices: types, help: "List only groups of these types."),
             OptionSpec("--internal", "List the groups that remember which dead letters came back, too."),
         ],
         examples: [
-            ("martlet group list", "list all groups"), ("martlet group list --state Empty", "list groups without members"),
+            ("martlet group list", "list all groups"),
+            ("martlet group list --state Empty", "list groups without members"),
         ],
         run: runList)
 
@@ -48,7 +50,7 @@ package enum GroupCommand {
             """,
         options: CommandSpec.listOptions + GroupLagOptions.all + [
             OptionSpec("--members", "Show the members with their assignments instead."),
-            OptionSpec("--group", value: "GROUP", "A group, like the argument. May be repeated."), allGroups,
+            OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."), allGroups,
         ],
         examples: [
             ("martlet group describe readers", "show the lag of a group"),
@@ -56,7 +58,7 @@ package enum GroupCommand {
         ],
         run: { arguments in
             if arguments.has("--members") { return try runMembers(arguments) }
-            try GroupLagOptions.run(arguments) { session in try groups(arguments, session) }
+            try GroupLagOptions.run(arguments) { session in try groups(arguments, session: session) }
         })
 
     private static let members = CommandSpec(
@@ -81,7 +83,8 @@ package enum GroupCommand {
         runForCode: runDelete)
 
     private static let deleteOffsets = CommandSpec(
-        name: "delete-offsets", aliases: ["offset-delete"], summary: "Delete the committed offsets of topics that no member reads.",
+        name: "delete-offsets", aliases: ["offset-delete"],
+        summary: "Delete the committed offsets of topics that no member reads.",
         arguments: "GROUP TOPIC[:PARTITION,…]…",
         examples: [("martlet group delete-offsets readers logs:0,1", "delete the offsets of two partitions")],
         run: runDeleteOffsets)
@@ -89,7 +92,7 @@ package enum GroupCommand {
     private static let allGroups = OptionSpec("--all-groups", "Select all groups instead of arguments.")
 
     /// Returns the groups from the arguments, or all groups with `--all-groups`.
-    private static func groups(_ arguments: Arguments, _ session: Session) throws -> [String] {
+    private static func groups(_ arguments: Arguments, session: Session) throws -> [String] {
         guard arguments.has("--all-groups") else { return try groups(arguments) }
         guard arguments.positional.isEmpty, arguments.all("--group").isEmpty else {
             throw UsageError(description: "GROUP and --all-groups cannot be combined")
@@ -107,38 +110,43 @@ package enum GroupCommand {
 
     @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
-        let (states, types) = (try arguments.choices("--state", of: states), try arguments.choices("--type", of: types))
+        let states = try arguments.choices("--state", of: states)
+        let types = try arguments.choices("--type", of: types)
         let session = try Session(arguments)
         var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
-        if !arguments.has("--internal") { found.removeAll(where: \.hasMarks) }
+        if !arguments.has("--internal") { found.removeAll(where: \.isRedriveGroup) }
         if found.isEmpty { session.printDiagnostic("no group matches") }
-        let paused = try session.pauses(of: found.map(\.id))
+        let paused = try session.pausedGroups(of: found.map(\.id))
         try GroupListing.list(found, paused: paused).print(arguments)
     }
 
     @Sendable private static func runMembers(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        for name in try groups(arguments, session) {
+        for name in try groups(arguments, session: session) {
             let coordinator = session.coordinator(of: name)
             let group: DescribedGroup = try session.admin { $0.describeGroup(coordinator.value, completion: $1) }
             // Only Martlet coordinators support this request.
             let history = (try? session.history(coordinator)) ?? GroupHistory()
-            try GroupListing.members(group, history).print(arguments) { GroupListing.document(group, history, members: $0) }
-            if !json, let note = GroupTasks.note(group, history) { session.printDiagnostic(note) }
+            try GroupListing.members(group, history: history).print(arguments) {
+                GroupListing.document(group, history: history, members: $0)
+            }
+            if !json, let note = GroupTasks.note(group, history: history) { session.printDiagnostic(note) }
         }
     }
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
         let session = try Session(arguments)
-        let names = try groups(arguments, session)
+        let names = try groups(arguments, session: session)
         guard !names.isEmpty else { return 0 }
-        let marked = names.compactMap { RedriveGroup.topic(of: $0) }.filter { (try? DeadLetterTopic($0, session)) != nil }
+        let marked = names.compactMap { RedriveGroup.topic(of: $0) }.filter {
+            (try? DeadLetterTopic($0, client: session)) != nil
+        }
         let loss =
             marked.isEmpty
             ? "" : " All dead letters of \(marked.joined(separator: ", ")) will wait again, also those that are back."
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
-        return try session.each(names) { name in
+        return try session.forEachGroup(names) { name in
             let coordinator = session.coordinator(of: name)
             try session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
             session.printDiagnostic("deleted group \(name)")
@@ -146,7 +154,7 @@ package enum GroupCommand {
     }
 
     @Sendable private static func runDeleteOffsets(_ arguments: Arguments) throws {
-        let group = try arguments.required(0, "GROUP")
+        let group = try arguments.required(0, name: "GROUP")
         let scope = try TopicScope(arguments.positional.dropFirst())
         guard !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
         let session = try Session(arguments)
@@ -155,20 +163,25 @@ package enum GroupCommand {
         if try session.isShareGroup(coordinator) {
             guard !scope.namesPartitions else {
                 throw Failure(
-                    "group '\(group)' is a share group, which forgets whole topics only; leave the partitions out", .usage)
+                    "group '\(group)' is a share group, which forgets whole topics only; leave the partitions out",
+                    code: .usage)
             }
-            return try deleteShared(group, coordinator, Array(Set(partitions.map(\.topic))).sorted(), session)
+            return try deleteShareOffsets(
+                group, coordinator: coordinator, topics: Array(Set(partitions.map(\.topic))).sorted(), session: session)
         }
-        let outcomes: [OffsetOutcome] = try session.admin { $0.deleteOffsets(coordinator.value, partitions, completion: $1) }
+        let outcomes: [OffsetOutcome] = try session.admin {
+            $0.deleteOffsets(coordinator.value, partitions: partitions, completion: $1)
+        }
         for outcome in outcomes where outcome.code.isError {
             throw Failure(.refused(outcome.code, "\(outcome.partition): \(outcome.code.message)"))
         }
-        session.printDiagnostic("deleted the offsets of group \(group) for \(GroupListing.text(outcomes.map(\.partition)))")
+        session.printDiagnostic(
+            "deleted the offsets of group \(group) for \(GroupListing.text(outcomes.map(\.partition)))")
     }
 
-    /// A share group forgets whole topics.
-    private static func deleteShared(
-        _ group: String, _ coordinator: Confined<CoordinatorClient>, _ topics: [String], _ session: Session
+    /// Share group offsets can be deleted only for whole topics.
+    private static func deleteShareOffsets(
+        _ group: String, coordinator: Confined<CoordinatorClient>, topics: [String], session: Session
     ) throws {
         let result: Result<[Admin.Outcome], ClientError> = session.result {
             $0.deleteShareOffsets(coordinator.value, topics: topics, completion: $1)
@@ -176,7 +189,7 @@ package enum GroupCommand {
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         for outcome in try session.value(result) {
             if case .refused(.unknownTopicOrPartition, _)? = outcome.error {
-                throw Failure("share group '\(group)' has no offsets of topic '\(outcome.name)'", .notFound)
+                throw Failure("share group '\(group)' has no offsets of topic '\(outcome.name)'", code: .notFound)
             }
             if let error = outcome.error { throw Failure(error) }
         }
@@ -185,17 +198,19 @@ package enum GroupCommand {
 }
 
 extension Session {
-    /// Returns the ids of all consumer, share and streams groups, sorted. A change of groups with the marks of dead letters would bring all
-    /// of them back, so only an export has these.
-    func allGroups(withMarks: Bool = false) throws -> [String] {
+    /// Returns the sorted IDs of all consumer, share and streams groups. Groups that track dead-letter redrive progress
+    /// are included only for exports, because changing them would make redriven records pending again.
+    func allGroups(includingRedriveGroups: Bool = false) throws -> [String] {
         let found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
         return found.filter { $0.protocolType.isEmpty || ["consumer", "share", "streams"].contains($0.protocolType) }
-            .filter { withMarks || !$0.hasMarks }.map(\.id).sorted()
+            .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
     }
 
-    /// Calls `body` for each group and returns the exit code. If one of several groups fails, the error is printed and the next
-    /// group follows. An interruption skips the remaining groups.
-    func each(_ groups: [String], unless interruption: Interruption? = nil, _ body: (String) throws -> Void) throws -> Int32 {
+    /// Calls `body` for each group and returns the exit code. If one of several groups fails, the error is printed and
+    /// the next group follows. An interruption skips the remaining groups.
+    func forEachGroup(_ groups: [String], unless interruption: Interruption? = nil, body: (String) throws -> Void)
+        throws -> Int32
+    {
         var code: Int32 = 0
         for (index, group) in groups.enumerated() {
             if interruption?.isInterrupted ?? false {

@@ -19,7 +19,8 @@ enum GroupExplain {
             or when another broker becomes the coordinator.
             """,
         options: [
-            OptionSpec("--group", value: "GROUP", "A group, like the argument. May be repeated."), CommandSpec.outputOption,
+            OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."),
+            CommandSpec.outputOption,
             CommandSpec.headersOption,
         ],
         examples: [
@@ -34,21 +35,26 @@ enum GroupExplain {
         for name in try GroupCommand.groups(arguments) {
             let history = try session.history(session.coordinator(of: name))
             let headings = !arguments.has("--no-headers")
-            try TextTable.printText(json ? document(name, history).text + "\n" : table(history).text(withHeadings: headings))
+            try TextTable.printText(
+                json ? document(name, history: history).text + "\n" : table(history).text(withHeadings: headings))
             guard !json else { continue }
-            session.printDiagnostic("group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
-            var watch = GroupWatch(session, session.coordinator(of: name))
+            session.printDiagnostic(
+                "group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
+            var watch = GroupLagSampler(session, coordinator: session.coordinator(of: name))
             if let note = GroupListing.note(try watch.fetchLag()) { session.printDiagnostic(note) }
-            if history.type == "share" { for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) } }
+            if history.type == "share" {
+                for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) }
+            }
         }
     }
 
     private static func listing(_ events: [GroupHistoryEvent]) -> Listing<GroupHistoryEvent> {
         Listing(
-            events, .json("number") { .int($0.number) }, .both("TIME", "time") { .string(TimeExpression.text($0.time)) },
-            .both("EVENT", "event") { .string($0.kind) },
-            .both("MEMBER", "member") { $0.member.isEmpty ? .null : .string($0.member) },
-            .both("REASON", "reason") { .string($0.reason) })
+            events, .json("number") { .int($0.number) },
+            .both("TIME", key: "time") { .string(TimeExpression.text($0.time)) },
+            .both("EVENT", key: "event") { .string($0.kind) },
+            .both("MEMBER", key: "member") { $0.member.isEmpty ? .null : .string($0.member) },
+            .both("REASON", key: "reason") { .string($0.reason) })
     }
 
     private static func table(_ history: GroupHistory) -> TextTable {
@@ -60,7 +66,7 @@ enum GroupExplain {
         return table
     }
 
-    private static func document(_ name: String, _ history: GroupHistory) -> Json {
+    private static func document(_ name: String, history: GroupHistory) -> Json {
         .object(
             [
                 ("group", .string(name)), ("type", .string(history.type)), ("state", .string(history.state)),

@@ -1,4 +1,5 @@
-// The lag of a group as commands print it: with its rates since the first request, and for share groups with the reasons.
+// Samples a group's lag for CLI output, with rates since the first sample and, for share groups, the states of
+// unfinished records.
 
 import AdminClient
 import Basics
@@ -9,7 +10,7 @@ import Reactor
 import WireProtocol
 
 /// Fetches the lag of a group repeatedly. Owner: the main thread.
-struct GroupWatch {
+struct GroupLagSampler {
     struct Report {
         var lag: GroupLagReport
         /// Why the records of a share group are not finished.
@@ -20,14 +21,15 @@ struct GroupWatch {
     private let coordinator: Confined<CoordinatorClient>
     private var samples = LagSamples()
 
-    init(_ session: Session, _ coordinator: Confined<CoordinatorClient>) {
+    init(_ session: Session, coordinator: Confined<CoordinatorClient>) {
         self.session = session
         self.coordinator = coordinator
     }
 
     /// Returns the current lag, for `topics` only if there are any.
     mutating func fetchLag(topics: [String] = []) throws -> Report {
-        var report = Report(lag: try Failure.wrapping { try GroupLagReport(coordinator, session, topics: topics) })
+        var report = Report(
+            lag: try Failure.wrapping { try GroupLagReport(coordinator, client: session, topics: topics) })
         samples.addRates(to: &report.lag.partitions, at: SystemClock().now)
         if report.lag.group.type == "share" { report.shares = try session.shareReport(of: report.lag.group.id) }
         return report
@@ -44,7 +46,8 @@ extension Session {
         if let type = try type(of: coordinator) { return type == "share" }
         // The group of a queue that only AMQP clients consume has an offset, but no member has created it.
         let offsets: [ShareOffset]? = try? admin { admin, done in
-            coordinator.value.key.hasPrefix("queue") ? admin.shareOffsets(coordinator.value, completion: done) : done(.success([]))
+            coordinator.value.key.hasPrefix("queue")
+                ? admin.shareOffsets(coordinator.value, completion: done) : done(.success([]))
         }
         return offsets?.isEmpty == false
     }

@@ -11,26 +11,28 @@ enum GroupListing {
     // MARK: Lag
 
     /// Returns a message to print beside the table, or nil.
-    static func note(_ watched: GroupWatch.Report) -> String? {
+    static func note(_ watched: GroupLagSampler.Report) -> String? {
         let report = watched.lag
-        if let topic = report.group.markedTopic {
+        if let topic = report.group.redriveTopic {
             return
                 "group \(report.group.id): its offsets mark the dead letters of \(topic) that were brought back; leave it as it is"
         }
-        if let note = GroupTasks.note(report.group, report.history) { return note }
-        let (lag, isRead) = (report.lag, !report.group.members.isEmpty)
+        if let note = GroupTasks.note(report.group, history: report.history) { return note }
+        let lag = report.lag
+        let isRead = !report.group.members.isEmpty
         let behind = report.partitions.count { $0.lag > 0 }
         let notes =
-            (behind > 1 ? ["\(lag) records wait in \(behind) partitions"] : []) + unbegun(report) + watched.shares.notes
-            + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.standstills.map(\.text)
-            + report.standstills.prefix(1).map { $0.advice(for: report.group.id.printable) }
-            + (lag > 0 && !isRead && report.standstills.isEmpty ? ["it has no members; start its consumers"] : [])
+            (behind > 1 ? ["\(lag) records wait in \(behind) partitions"] : []) + uncommittedPartitionNotes(report)
+            + watched.shares.notes
+            + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.stalls.map(\.text)
+            + report.stalls.prefix(1).map { $0.advice(for: report.group.id.printable) }
+            + (lag > 0 && !isRead && report.stalls.isEmpty ? ["it has no members; start its consumers"] : [])
         return notes.isEmpty ? nil : notes.map { "group \(report.group.id): \($0)" }.joined(separator: "\n")
     }
 
-    /// Says why a group without offsets has a lag.
-    private static func unbegun(_ report: GroupLagReport) -> [String] {
-        let partitions = report.unbegun
+    /// Explains the lag of partitions that have no committed offset.
+    private static func uncommittedPartitionNotes(_ report: GroupLagReport) -> [String] {
+        let partitions = report.unstarted
         guard let first = partitions.first else { return [] }
         let records = partitions.reduce(0) { $0 + $1.lag }
         let place = partitions.count == 1 ? "\(first.partition)" : "\(partitions.count) partitions"
@@ -44,32 +46,39 @@ enum GroupListing {
         typealias Column = Listing<GroupLagReport.Partition>.Column
         func time(_ heading: String, _ key: String, _ time: KeyPath<GroupLagReport.Partition, Duration?>) -> Column {
             .both(
-                heading, key, { $0[keyPath: time].map(seconds) ?? .null },
+                heading, key: key, value: { $0[keyPath: time].map(seconds) ?? .null },
                 cell: { $0[keyPath: time].map(TimeExpression.text) ?? "-" })
         }
-        // The ids of members are so long that lines with them would wrap at terminals. Programs get them.
+        // Member IDs would wrap terminal lines, so they appear only in JSON and redirected output.
         let id = { (row: GroupLagReport.Partition) in Json.optional(row.reader?.id) }
-        let member: Column = StandardStream.output.isTerminal ? .json("member", id) : .both("CONSUMER-ID", "member", id)
+        let member: Column =
+            StandardStream.output.isTerminal
+            ? .json("member", value: id) : .both("CONSUMER-ID", key: "member", value: id)
         return Listing(
-            report.partitions, .table("GROUP") { _ in report.group.id }, .both("TOPIC", "topic") { .string($0.partition.topic) },
-            .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("CURRENT-OFFSET", "committed") { .optional($0.position.committed?.rawValue) },
-            .json("start") { .int($0.position.start.rawValue) }, .both("LOG-END-OFFSET", "end") { .int($0.position.end.rawValue) },
-            .both("LAG", "lag") { .int($0.lag) }, time("LAG-TIME", "lag_seconds", \.age),
-            .both("RATE", "read_rate") { $0.readRate.map(rate) ?? .null }, .json("write_rate") { $0.writeRate.map(rate) ?? .null },
-            time("ETA", "eta_seconds", \.timeLeft), member, .both("HOST", "host") { .optional($0.reader?.host) },
-            .both("CLIENT-ID", "client") { .optional($0.reader?.clientId) })
+            report.partitions, .table("GROUP") { _ in report.group.id },
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("CURRENT-OFFSET", key: "committed") { .optional($0.position.committed?.rawValue) },
+            .json("start") { .int($0.position.start.rawValue) },
+            .both("LOG-END-OFFSET", key: "end") { .int($0.position.end.rawValue) },
+            .both("LAG", key: "lag") { .int($0.lag) }, time("LAG-TIME", "lag_seconds", \.age),
+            .both("RATE", key: "read_rate") { $0.readRate.map(rate) ?? .null },
+            .json("write_rate") { $0.writeRate.map(rate) ?? .null },
+            time("ETA", "eta_seconds", \.timeLeft), member, .both("HOST", key: "host") { .optional($0.reader?.host) },
+            .both("CLIENT-ID", key: "client") { .optional($0.reader?.clientId) })
     }
 
-    static func lagDocument(_ watched: GroupWatch.Report) -> Json {
+    static func lagDocument(_ watched: GroupLagSampler.Report) -> Json {
         let report = watched.lag
         return .object(
             [
                 ("group", .string(report.group.id)), ("type", .string(report.group.type)),
                 ("state", .string(report.group.state)), ("paused", .bool(report.isPaused)), ("lag", .int(report.lag)),
                 ("partitions", .array(lag(report).objects)),
-                ("standstills", .array(report.standstills.map { .string($0.text) })),
-            ] + (report.group.type == "share" ? watched.shares.fields : GroupTasks.fields(report.group, report.history)))
+                ("standstills", .array(report.stalls.map { .string($0.text) })),
+            ]
+                + (report.group.type == "share"
+                    ? watched.shares.fields : GroupTasks.fields(report.group, history: report.history)))
     }
 
     private static func rate(_ value: Double) -> Json {
@@ -88,48 +97,58 @@ enum GroupListing {
 
     static func list(_ groups: [ListedGroup], paused: Set<String>) -> Listing<ListedGroup> {
         Listing(
-            groups, .both("GROUP", "group") { .string($0.id) },
-            .both("TYPE", "type", { .string($0.type) }, cell: { dash($0.type) }),
-            .both("PROTOCOL", "protocol", { .string($0.protocolType) }, cell: { dash($0.protocolType) }),
-            .both("STATE", "state", { .string($0.state) }, cell: { dash($0.state) + (paused.contains($0.id) ? " (paused)" : "") }),
-            .both("COORDINATOR", "coordinator") { .int($0.coordinator.rawValue) }, .json("paused") { .bool(paused.contains($0.id)) }
+            groups, .both("GROUP", key: "group") { .string($0.id) },
+            .both("TYPE", key: "type", value: { .string($0.type) }, cell: { dash($0.type) }),
+            .both("PROTOCOL", key: "protocol", value: { .string($0.protocolType) }, cell: { dash($0.protocolType) }),
+            .both(
+                "STATE", key: "state", value: { .string($0.state) },
+                cell: { dash($0.state) + (paused.contains($0.id) ? " (paused)" : "") }),
+            .both("COORDINATOR", key: "coordinator") { .int($0.coordinator.rawValue) },
+            .json("paused") { .bool(paused.contains($0.id)) }
         )
     }
 
-    static func members(_ group: DescribedGroup, _ history: GroupHistory) -> Listing<DescribedMember> {
-        func heard(_ member: DescribedMember) -> String {
+    static func members(_ group: DescribedGroup, history: GroupHistory) -> Listing<DescribedMember> {
+        func lastHeartbeatText(_ member: DescribedMember) -> String {
             let known = history.members[member.id]
-            return (known?.silence.map { TimeExpression.text($0) } ?? "-") + (known?.isStale == true ? " (stale)" : "")
+            return (known?.timeSinceHeartbeat.map { TimeExpression.text($0) } ?? "-")
+                + (known?.isStale == true ? " (stale)" : "")
         }
         func names(_ partitions: [TopicPartition]) -> Json { .array(partitions.map { .string("\($0)") }) }
         let isStreams = group.type == "streams"
         let common: [Listing<DescribedMember>.Column] = [
-            .table("GROUP") { _ in group.id }, .both(isStreams ? "MEMBER-ID" : "CONSUMER-ID", "member") { .string($0.id) },
-            .both("INSTANCE-ID", "instance") { .optional($0.instanceId) }, .both("HOST", "host") { .string($0.host) },
-            .both("CLIENT-ID", "client") { .string($0.clientId) }, .json("rack") { .optional($0.rack) },
+            .table("GROUP") { _ in group.id },
+            .both(isStreams ? "MEMBER-ID" : "CONSUMER-ID", key: "member") { .string($0.id) },
+            .both("INSTANCE-ID", key: "instance") { .optional($0.instanceId) },
+            .both("HOST", key: "host") { .string($0.host) },
+            .both("CLIENT-ID", key: "client") { .string($0.clientId) }, .json("rack") { .optional($0.rack) },
             .json("classic") { .bool($0.isClassic) },
             isStreams
                 ? .table("PROCESS") { dash($0.streams?.process ?? "") }
                 : .table("PROTOCOL") { group.type == "share" ? "share" : $0.isClassic ? "classic" : "consumer" },
-            .both("EPOCH", "epoch") { $0.epoch < 0 ? .null : .int($0.epoch) },
+            .both("EPOCH", key: "epoch") { $0.epoch < 0 ? .null : .int($0.epoch) },
             .json("topics") { .array($0.subscription.map(Json.string)) }, .json("pattern") { .optional($0.pattern) },
             .json("assigned") { names($0.assigned) },
-            .both("LAST-HEARD", "last_heard_seconds", { history.members[$0.id]?.silence.map(seconds) ?? .null }, cell: heard),
+            .both(
+                "LAST-HEARD", key: "last_heard_seconds",
+                value: { history.members[$0.id]?.timeSinceHeartbeat.map(seconds) ?? .null }, cell: lastHeartbeatText),
             .json("stale") { history.members[$0.id].map { .bool($0.isStale) } ?? .null },
             .json("target") { $0.target.map(names) ?? .null },
         ]
         let assignment: [Listing<DescribedMember>.Column] = [
             .table("PARTITIONS") { "\($0.assigned.count)" }, .table("ASSIGNMENT") { dash(text($0.assigned)) },
         ]
-        return Listing(group.members.sorted { $0.id < $1.id }, columns: common + (isStreams ? GroupTasks.columns : assignment))
+        return Listing(
+            group.members.sorted { $0.id < $1.id }, columns: common + (isStreams ? GroupTasks.columns : assignment))
     }
 
-    static func document(_ group: DescribedGroup, _ history: GroupHistory, members: Json) -> Json {
+    static func document(_ group: DescribedGroup, history: GroupHistory, members: Json) -> Json {
         .object(
             [
                 ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
-                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)), ("members", members),
-            ] + GroupTasks.fields(group, history))
+                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
+                ("members", members),
+            ] + GroupTasks.fields(group, history: history))
     }
 
     /// Returns a text such as `logs:0,1,2 users:0`.

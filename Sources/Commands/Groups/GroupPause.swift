@@ -1,8 +1,8 @@
-// `martlet group pause` and `resume`: the members of a paused group stay in the group but have no partitions. `group reset
-// --fence` pauses a group while it commits offsets.
+// `martlet group pause` and `resume`. Members of a paused group keep their membership but have no partitions. `group
+// reset --fence` pauses a group while it commits offsets.
 //
-// Rule: the pause of `--fence` has an end, so that the group continues even if this program is killed. A previous pause is
-// restored.
+// Invariant: a `--fence` pause always expires, so the group resumes even if this process is killed. Any earlier pause
+// is restored afterward.
 
 import AdminClient
 import Basics
@@ -21,7 +21,9 @@ enum GroupPause {
             at their committed offsets. The pause is a configuration of the group, so it survives restarts of brokers.
             Share groups have no pause.
             """,
-        options: [OptionSpec("--for", value: "TIME", "Duration of the pause, such as 10m. Default: until resume.")],
+        options: [
+            OptionSpec("--for", value: "TIME", help: "Duration of the pause, such as 10m. Default: until resume.")
+        ],
         examples: [("martlet group pause readers --for 10m", "pause a group for ten minutes")],
         run: runPause)
 
@@ -41,11 +43,12 @@ enum GroupPause {
         let session = try Session(arguments)
         for name in names {
             guard try session.type(of: session.coordinator(of: name)) != nil else {
-                throw Failure("group '\(name.printable)' does not exist; martlet group list names all groups", .notFound)
+                throw Failure(
+                    "group '\(name.printable)' does not exist; martlet group list names all groups", code: .notFound)
             }
-            try session.checkPause(of: name)
+            try session.requirePausable(of: name)
             let value = until.map { "\($0.milliseconds)" } ?? "-1"
-            try session.admin { $0.setPause(of: name, value, completion: $1) }
+            try session.admin { $0.setPause(of: name, end: value, completion: $1) }
             let end = until.map { "until \(TimeExpression.text($0))" } ?? "until it is resumed"
             session.printDiagnostic("group \(name) is paused \(end)")
         }
@@ -55,8 +58,8 @@ enum GroupPause {
         let names = try GroupCommand.groups(arguments)
         let session = try Session(arguments)
         for name in names {
-            let wasPaused = try !session.pauses(of: [name]).isEmpty
-            try session.admin { $0.setPause(of: name, nil, completion: $1) }
+            let wasPaused = try !session.pausedGroups(of: [name]).isEmpty
+            try session.admin { $0.setPause(of: name, end: nil, completion: $1) }
             session.printDiagnostic(wasPaused ? "group \(name) was resumed" : "group \(name) was not paused")
         }
     }
@@ -75,59 +78,59 @@ final class Interruption: Sendable {
 
 extension Session {
     /// Returns those of `groups` that are paused.
-    func pauses(of groups: [String]) throws -> Set<String> {
+    func pausedGroups(of groups: [String]) throws -> Set<String> {
         let now = SystemClock().wallClock.milliseconds
         let values = try values(of: Admin.pauseKey, for: groups.map { .group($0) }).compactMapValues { Int64($0) }
         return Set(values.filter { $0.value < 0 || $0.value > now }.keys)
     }
 
-    /// Share groups have no pause.
-    fileprivate func checkPause(of group: String) throws {
+    /// Throws for a share group, which cannot be paused.
+    fileprivate func requirePausable(of group: String) throws {
         guard try isShareGroup(coordinator(of: group)) else { return }
         throw Failure("group '\(group)' is a share group, which cannot be paused; stop its workers instead")
     }
 
-    /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs within
-    /// `waitLimit` are removed from the group.
+    /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs
+    /// within `waitLimit` are removed from the group.
     func whilePaused<Value>(
-        _ group: String, waitLimit: Duration, _ interruption: Interruption, _ body: () throws -> Value
+        _ group: String, waitLimit: Duration, interruption: Interruption, body: () throws -> Value
     ) throws -> Value {
-        try checkPause(of: group)
+        try requirePausable(of: group)
         let before = try values(of: Admin.pauseKey, for: [.group(group)])[group]
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
         let coordinator = coordinator(of: group)
         var fence = GroupFence(waitLimit: waitLimit)
         fence.isInterrupted = { interruption.isInterrupted }
-        var watch = GroupWatch(self, coordinator)
-        fence.hanging = Set(((try? watch.fetchLag())?.lag.standstills ?? []).compactMap(\.member?.id))
+        var watch = GroupLagSampler(self, coordinator: coordinator)
+        fence.hanging = Set(((try? watch.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
-            try admin { $0.setPause(of: group, "\(end)", completion: $1) }
-            try awaitIdle(group, coordinator, fence)
+            try admin { $0.setPause(of: group, end: "\(end)", completion: $1) }
+            try awaitIdle(group, coordinator: coordinator, fence: fence)
             let value = try body()
-            try endPause(of: group, before)
+            try endPause(of: group, before: before)
             return value
         } catch let failure {
             do {
-                try endPause(of: group, before)
+                try endPause(of: group, before: before)
             } catch {
                 let until = TimeExpression.text(Timestamp(milliseconds: end))
                 throw Failure(
                     "\(failure); the group may stay paused until \(until); resume it with martlet group resume \(group.shellWord)",
-                    Failure.Code(rawValue: Failure.exitCode(of: failure)) ?? .failure)
+                    code: Failure.Code(rawValue: Failure.exitCode(of: failure)) ?? .failure)
             }
             throw failure
         }
     }
 
-    /// `before` is the pause that the group had.
-    private func endPause(of group: String, _ before: String?) throws {
-        try admin { $0.setPause(of: group, before, completion: $1) }
+    /// Restores `before`, the group's previous pause setting.
+    private func endPause(of group: String, before: String?) throws {
+        try admin { $0.setPause(of: group, end: before, completion: $1) }
         printDiagnostic("group \(group) \(before == nil ? "was resumed" : "stays paused, as before")")
     }
 
-    private func awaitIdle(_ group: String, _ coordinator: Confined<CoordinatorClient>, _ fence: GroupFence) throws {
-        switch try Failure.wrapping({ try fence.awaitIdle(self, coordinator) }) {
+    private func awaitIdle(_ group: String, coordinator: Confined<CoordinatorClient>, fence: GroupFence) throws {
+        switch try Failure.wrapping({ try fence.awaitIdle(self, coordinator: coordinator) }) {
         case .idle(let removed):
             for member in removed {
                 printDiagnostic(

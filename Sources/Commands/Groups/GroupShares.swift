@@ -1,5 +1,5 @@
-// The states of the unfinished records of a share group, and the number of its dead letters. `martlet group describe` prints them
-// beside the lag.
+// The states of the unfinished records of a share group, and the number of its dead letters. `martlet group describe`
+// prints them beside the lag.
 
 import AdminClient
 import Basics
@@ -18,7 +18,8 @@ struct ShareReport {
     var notes: [String] {
         var notes = records.compactMap { records -> String? in
             let texts =
-                [records.countText, records.oldest?.text, records.problem, records.standstill].compactMap { $0 } + records.losses
+                [records.countText, records.oldest?.text, records.problem, records.stallReason].compactMap { $0 }
+                + records.losses
             return texts.isEmpty ? nil : "\(records.partition): \(texts.joined(separator: "; "))"
         }
         if let deadLetters, deadLetters.count > 0 {
@@ -31,9 +32,10 @@ struct ShareReport {
         let partitions = records.map { records in
             Json.object([
                 ("topic", .string(records.partition.topic)), ("partition", .int(records.partition.partition)),
-                ("acquired", .int(records.acquired)), ("available", .int(records.available)), ("delayed", .int(records.delayed)),
+                ("acquired", .int(records.acquired)), ("available", .int(records.available)),
+                ("delayed", .int(records.delayed)),
                 ("archiving", .int(records.archiving)), ("oldest", records.oldest?.document ?? .null),
-                ("problem", .optional(records.problem)), ("standstill", .optional(records.standstill)),
+                ("problem", .optional(records.problem)), ("standstill", .optional(records.stallReason)),
                 ("lost", .array(records.losses.map(Json.string))),
             ])
         }
@@ -79,8 +81,8 @@ extension Session {
         var report = ShareReport()
         report.records = try admin { $0.shareRecords(of: group, completion: $1) }
         if let name = entries[DeadLetterTopic.nameKey], !name.isEmpty {
-            // The brokers make the topic with the first dead letter.
-            report.deadLetters = (name, (try? DeadLetterTopic(name, self).waitingCount) ?? 0)
+            // The topic may not exist yet; brokers create it for the first dead letter.
+            report.deadLetters = (name, (try? DeadLetterTopic(name, client: self).pendingCount) ?? 0)
         }
         return report
     }

@@ -1,4 +1,4 @@
-// What commands print of streams groups: the tasks of members, the topology, and why the application does not run.
+// Formats streams groups for CLI output: member tasks, the topology, and the reason a group is not ready.
 
 import AdminClient
 import Basics
@@ -7,12 +7,14 @@ import Client
 import CommandKit
 
 enum GroupTasks {
-    /// The tasks of members. TARGET has the active tasks that a member shall get, while they differ from its present ones.
+    /// The task columns. TARGET shows a member's target active tasks while they differ from its current ones.
     static var columns: [Listing<DescribedMember>.Column] {
         func text(_ tasks: [String]?) -> String { list(tasks ?? []).cell }
         func document(_ tasks: DescribedTasks.Assignment?) -> Json {
             guard let tasks else { return .null }
-            return .object([("active", list(tasks.active)), ("standby", list(tasks.standby)), ("warmup", list(tasks.warmup))])
+            return .object([
+                ("active", list(tasks.active)), ("standby", list(tasks.standby)), ("warmup", list(tasks.warmup)),
+            ])
         }
         return [
             .json("process") { .optional($0.streams?.process) }, .json("endpoint") { .optional($0.streams?.endpoint) },
@@ -27,7 +29,7 @@ enum GroupTasks {
     }
 
     /// The fields of a group in JSON; none unless it is a streams group.
-    static func fields(_ group: DescribedGroup, _ history: GroupHistory?) -> [(String, Json)] {
+    static func fields(_ group: DescribedGroup, history: GroupHistory?) -> [(String, Json)] {
         guard group.type == "streams" else { return [] }
         let parts = group.subtopologies.map { part in
             Json.object([
@@ -38,14 +40,15 @@ enum GroupTasks {
         return [("subtopologies", .array(parts)), ("problem", .optional(history?.problem?.reason))]
     }
 
-    /// Says why the application does not run; nil if it may.
-    static func note(_ group: DescribedGroup, _ history: GroupHistory?) -> String? {
+    /// Explains why the streams application cannot run; nil if no problem is known.
+    static func note(_ group: DescribedGroup, history: GroupHistory?) -> String? {
         if let problem = history?.problem {
             return
                 "group \(group.id.printable): \(problem.reason.printable)\ngroup \(group.id.printable): \(problem.remedy.printable)"
         }
-        // Coordinators of Apache Kafka tell only the members.
-        return group.state == "NotReady" ? "group \(group.id.printable): it is not ready; the logs of its members say why" : nil
+        // Apache Kafka coordinators report the reason only to the members.
+        return group.state == "NotReady"
+            ? "group \(group.id.printable): it is not ready; the logs of its members say why" : nil
     }
 
     private static func list(_ names: [String]) -> Json { .array(names.map(Json.string)) }

@@ -4,7 +4,8 @@
 //     GROUP,TOPIC,PARTITION,OFFSET,METADATA  with the commit metadata
 //     TOPIC PARTITION OFFSET                 the format of rpk
 //
-// The first line may contain the names of the columns. `topic delete-records` also reads the JSON of kafka-delete-records.
+// The first line may contain the names of the columns. `topic delete-records` also reads the JSON of
+// kafka-delete-records.
 
 import Basics
 import Bytes
@@ -24,11 +25,11 @@ struct OffsetTable {
     init(path: String, allowsEnd: Bool = false) throws {
         let text = try TextFile.read(path)
         if allowsEnd, text.first(where: { !$0.isWhitespace }) == "{" {
-            try read(json: text, path)
+            try read(json: text, path: path)
         } else {
-            try read(rows: text, path)
+            try read(rows: text, path: path)
         }
-        if groups.isEmpty { throw Failure("\(path): the file contains no offsets", .usage) }
+        if groups.isEmpty { throw Failure("\(path): the file contains no offsets", code: .usage) }
     }
 
     /// The groups in the file, sorted.
@@ -42,7 +43,7 @@ struct OffsetTable {
     // MARK: Lines
 
     /// Parses the rows with the separator that makes most of them valid.
-    private mutating func read(rows text: String, _ path: String) throws {
+    private mutating func read(rows text: String, path: String) throws {
         let start = text.hasPrefix("sep=") ? text.firstIndex(where: \.isNewline) : text.startIndex
         var best: (rows: [SeparatedRow], columns: Columns, good: Int)?
         for separator in SeparatedText.separators {
@@ -56,7 +57,7 @@ struct OffsetTable {
         guard let best else { return }
         for row in best.rows {
             guard let found = best.columns.entry(row) else {
-                throw Failure("\(path), line \(row.line): \(Self.reason(row))", .usage)
+                throw Failure("\(path), line \(row.line): \(Self.reason(row))", code: .usage)
             }
             groups[found.group, default: [:]][found.partition] = found.entry
         }
@@ -64,7 +65,9 @@ struct OffsetTable {
 
     private static func reason(_ row: SeparatedRow) -> String {
         let shown = "'\(row.fields.joined(separator: ",").prefix(200))'"
-        let rounded = row.fields.first { $0.contains { "eE".contains($0) } && Double($0.replacing(",", with: ".")) != nil }
+        let rounded = row.fields.first {
+            $0.contains { "eE".contains($0) } && Double($0.replacing(",", with: ".")) != nil
+        }
         if let rounded {
             return
                 "'\(rounded)' was rounded by a spreadsheet; format the column as whole numbers"
@@ -74,28 +77,30 @@ struct OffsetTable {
 
     /// The positions of the fields, from the first row or by the number of fields.
     private struct Columns {
-        private var places: [String: Int] = [:]
+        private var indexes: [String: Int] = [:]
 
         init() {}
 
         /// Returns nil if the row does not contain the names of the columns.
         init?(_ headings: [String]) {
-            for (index, heading) in headings.enumerated() { places[heading.lowercased()] = index }
-            guard places["topic"] != nil, places["partition"] != nil, places["offset"] != nil else { return nil }
+            for (index, heading) in headings.enumerated() { indexes[heading.lowercased()] = index }
+            guard indexes["topic"] != nil, indexes["partition"] != nil, indexes["offset"] != nil else { return nil }
         }
 
         /// Parses whole numbers, also in the form `5.0`, which some programs write for columns with empty cells.
-        private static func whole(_ text: String) -> Int64? { Int64(text.hasSuffix(".0") ? text.dropLast(2) : text[...]) }
+        private static func whole(_ text: String) -> Int64? {
+            Int64(text.hasSuffix(".0") ? text.dropLast(2) : text[...])
+        }
 
         func entry(_ row: SeparatedRow) -> (group: String?, partition: TopicPartition, entry: Entry)? {
             var fields = row.fields
             func field(_ name: String, _ index: Int?) -> String? {
-                guard let index = places.isEmpty ? index : places[name], index < fields.count else { return nil }
+                guard let index = indexes.isEmpty ? index : indexes[name], index < fields.count else { return nil }
                 return fields[index]
             }
             // Spreadsheets add empty fields to short rows.
-            if places.isEmpty { while fields.count > 3, fields.last?.isEmpty ?? false { fields.removeLast() } }
-            guard !places.isEmpty || (3...5).contains(fields.count) else { return nil }
+            if indexes.isEmpty { while fields.count > 3, fields.last?.isEmpty ?? false { fields.removeLast() } }
+            guard !indexes.isEmpty || (3...5).contains(fields.count) else { return nil }
             let first = fields.count == 3 ? 0 : 1
             guard let topic = field("topic", first), !topic.isEmpty,
                 let partition = field("partition", first + 1).flatMap(Columns.whole).flatMap({ Int32(exactly: $0) }),
@@ -112,13 +117,16 @@ struct OffsetTable {
 
     // MARK: JSON
 
-    private mutating func read(json text: String, _ path: String) throws {
+    private mutating func read(json text: String, path: String) throws {
         let whole = try JsonValue(text: text, path: path)
-        guard case .array(let items)? = whole["partitions"] else { throw Failure("\(path): 'partitions' is missing", .usage) }
+        guard case .array(let items)? = whole["partitions"] else {
+            throw Failure("\(path): 'partitions' is missing", code: .usage)
+        }
         for item in items {
-            guard let topic = item["topic"]?.text, let partition = item["partition"]?.integer.flatMap({ Int32(exactly: $0) }),
+            guard let topic = item["topic"]?.text,
+                let partition = item["partition"]?.integer.flatMap({ Int32(exactly: $0) }),
                 let offset = item["offset"]?.integer, partition >= 0, offset >= -1
-            else { throw Failure("\(path): each entry needs 'topic', 'partition' and 'offset'", .usage) }
+            else { throw Failure("\(path): each entry needs 'topic', 'partition' and 'offset'", code: .usage) }
             groups[nil, default: [:]][TopicPartition(topic, partition)] = Entry(offset: Offset(offset))
         }
     }

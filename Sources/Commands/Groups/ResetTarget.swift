@@ -15,17 +15,18 @@ enum ResetTarget {
     case group(String)
 
     static let options = [
-        OptionSpec("--to", value: "PLACE", "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
+        OptionSpec(
+            "--to", value: "PLACE", help: "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
         OptionSpec("--to-earliest", "Reset to the first offset."), OptionSpec("--to-latest", "Reset to the end."),
         OptionSpec("--to-current", "Keep the current offsets."),
-        OptionSpec("--to-offset", value: "N", "Reset to an offset."),
-        OptionSpec("--to-datetime", value: "TIME", "Reset to the first record at or after a time."),
-        OptionSpec("--by-duration", value: "TIME", "Go back by a duration: 2h, or PT2H as in Kafka."),
-        OptionSpec("--shift-by", value: "N", "Move by N records, or back if N is negative."),
+        OptionSpec("--to-offset", value: "N", help: "Reset to an offset."),
+        OptionSpec("--to-datetime", value: "TIME", help: "Reset to the first record at or after a time."),
+        OptionSpec("--by-duration", value: "TIME", help: "Go back by a duration: 2h, or PT2H as in Kafka."),
+        OptionSpec("--shift-by", value: "N", help: "Move by N records, or back if N is negative."),
         OptionSpec(
             "--from-file", "--to-file", value: "FILE",
-            "Read lines of [group,]topic,partition,offset."),
-        OptionSpec("--to-group", value: "GROUP", "Copy the offsets of another group."),
+            help: "Read lines of [group,]topic,partition,offset."),
+        OptionSpec("--to-group", value: "GROUP", help: "Copy the offsets of another group."),
     ]
 
     static func read(_ arguments: Arguments) throws -> ResetTarget {
@@ -43,8 +44,8 @@ enum ResetTarget {
         case "--to-earliest": return .spec(.start)
         case "--to-latest": return .spec(.end)
         case "--to-current": return .current
-        case "--to-offset": return .offset(try number(text, "--to-offset"))
-        case "--shift-by": return .shift(try number(text, "--shift-by"))
+        case "--to-offset": return .offset(try number(text, option: "--to-offset"))
+        case "--shift-by": return .shift(try number(text, option: "--shift-by"))
         case "--to-datetime": return .spec(.time(try time(text)))
         case "--by-duration": return .spec(.time(try time("-" + text)))
         case "--from-file": return .table(try OffsetTable(path: text))
@@ -64,7 +65,7 @@ enum ResetTarget {
         return .spec(.time(try time(text.hasPrefix("@") ? String(text.dropFirst()) : text)))
     }
 
-    private static func number(_ text: String, _ option: String) throws(UsageError) -> Int64 {
+    private static func number(_ text: String, option: String) throws(UsageError) -> Int64 {
         guard let number = Int64(text) else { throw UsageError(description: "\(option) \(text): expected a number") }
         return number
     }

@@ -1,5 +1,5 @@
-// Parses and writes rows of fields, separated by commas, semicolons, tabs or spaces, as in spreadsheets, Kafka's tools and rpk.
-// As in RFC 4180, a quoted field may contain separators, line ends, and "" for a quotation mark.
+// Parses and writes rows of fields, separated by commas, semicolons, tabs or spaces, as in spreadsheets, Kafka's tools
+// and rpk. As in RFC 4180, a quoted field may contain separators, line ends, and "" for a quotation mark.
 
 /// A row with the number of its first line.
 struct SeparatedRow {
@@ -28,7 +28,7 @@ enum SeparatedText {
                     $0 != "," && $0 != ";" && $0 != "\"" && $0 != "#" && $0 != "\u{feff}" && !$0.properties.isWhitespace
                         && $0.value >= 0x20
                 }
-            // Scalars, since Swift takes a quotation mark and an accent behind it for another character.
+            // Split by scalar, because a quotation mark followed by a combining accent is a different `Character`.
             let parts = field.unicodeScalars.split(separator: "\"", omittingEmptySubsequences: false).map { String($0) }
             return isPlain ? field : "\"" + parts.joined(separator: "\"\"") + "\""
         }.joined(separator: ",")
@@ -64,7 +64,8 @@ private struct RowReader {
         } else if scalar == "\"", wasQuoted ? last == "\"" : field.isEmpty {
             // Two quotation marks in a quoted field mean one.
             if wasQuoted { keep(scalar) }
-            (isQuoted, wasQuoted) = (true, true)
+            isQuoted = true
+            wasQuoted = true
         } else if scalar == separator || (separator == " " && scalar == "\t") {
             if separator != " " || !field.isEmpty || wasQuoted { endField() }
         } else if scalar == "#", fields.isEmpty, field.isEmpty, !wasQuoted {
@@ -82,12 +83,16 @@ private struct RowReader {
     private mutating func endField() {
         while field.count > kept, field.last?.properties.isWhitespace ?? false { field.removeLast() }
         fields.append(String(field))
-        (field, kept, wasQuoted) = (String.UnicodeScalarView(), 0, false)
+        field = String.UnicodeScalarView()
+        kept = 0
+        wasQuoted = false
     }
 
     mutating func endRow() {
         if !field.isEmpty || wasQuoted || (separator != " " && !fields.isEmpty) { endField() }
         if !fields.allSatisfy(\.isEmpty) { rows.append(SeparatedRow(line: firstLine, fields: fields)) }
-        (fields, isComment, firstLine) = ([], false, line)
+        fields = []
+        isComment = false
+        firstLine = line
     }
 }

@@ -1,6 +1,7 @@
 // `martlet log verify` and `martlet log repair`: check log directories and repair damaged ones.
 //
-// Both commands lock the log directory, so that no broker changes it meanwhile. `verify --online` takes no lock and only reads.
+// Both commands lock the log directory, so that no broker changes it meanwhile. `verify --online` takes no lock and
+// only reads.
 
 import Basics
 import Bytes
@@ -51,9 +52,9 @@ enum LogTarget {
         return path
     }
 
-    init(_ path: String, _ files: RealFileSystem) throws {
+    init(_ path: String, files: RealFileSystem) throws {
         guard let attributes = try files.attributes(path) else {
-            throw Failure("\(path): the file or directory does not exist", .notFound)
+            throw Failure("\(path): the file or directory does not exist", code: .notFound)
         }
         guard !attributes.isDirectory else {
             let entries = try files.entries(path)
@@ -62,24 +63,26 @@ enum LogTarget {
         }
         let parts = path.split(separator: "/", omittingEmptySubsequences: false)
         guard let name = parts.last, let base = SegmentFiles.parse(String(name))?.base else {
-            throw UsageError(description: "\(path) is not the name of a log file: expected 20 digits and an extension such as .log")
+            throw UsageError(
+                description: "\(path) is not the name of a log file: expected 20 digits and an extension such as .log")
         }
         self = .segment(directory: parts.count > 1 ? parts.dropLast().joined(separator: "/") : ".", base: base)
     }
 
     /// Locks the log directory, if the path belongs to one.
-    static func lock(_ folder: String, _ files: RealFileSystem) throws -> (any FileLock)? {
-        guard try files.attributes(folder + "/" + LogFolder.lockName) != nil else { return nil }
+    static func lock(_ directory: String, files: RealFileSystem) throws -> (any FileLock)? {
+        guard try files.attributes(directory + "/" + LogDirectory.lockName) != nil else { return nil }
         do throws(FileError) {
-            return try files.lock(folder + "/" + LogFolder.lockName)
+            return try files.lock(directory + "/" + LogDirectory.lockName)
         } catch {
             if error.kind == .readOnly {
                 Diagnostics.print(
-                    "martlet log: \(folder) is read-only and was not locked; use --online if a broker on another machine uses it")
+                    "martlet log: \(directory) is read-only and was not locked; use --online if a broker on another machine uses it"
+                )
                 return nil
             }
             guard error.kind == .locked else { throw error }
-            throw Failure("\(folder) is used by a broker; stop the broker first, or use verify --online")
+            throw Failure("\(directory) is used by a broker; stop the broker first, or use verify --online")
         }
     }
 
@@ -106,32 +109,32 @@ struct LogVerify {
     }
 
     mutating func run(_ path: String) throws {
-        switch try LogTarget(path, files) {
+        switch try LogTarget(path, files: files) {
         case .folder:
-            let lock = isOnline ? nil : try LogTarget.lock(path, files)
-            let folder = try FolderCheck(path, files, isOnline: isOnline)
-            let partitions = try folder.partitions()
+            let lock = isOnline ? nil : try LogTarget.lock(path, files: files)
+            let checker = try DirectoryCheck(path, fileSystem: files, isOnline: isOnline)
+            let partitions = try checker.partitions()
             if partitions.isEmpty, try files.attributes(path + "/meta.properties") == nil {
                 throw Failure("\(path) is neither a log directory nor a partition directory")
             }
-            try show(folder.findings)
+            try show(checker.findings)
             for partition in partitions {
                 // A running broker may have deleted the partition meanwhile.
-                guard try !isOnline || files.attributes(folder.directory(of: partition)) != nil else { continue }
-                try add(try folder.check(partition))
+                guard try !isOnline || files.attributes(checker.directory(of: partition)) != nil else { continue }
+                try add(try checker.check(partition))
             }
             withExtendedLifetime(lock) {}
-        case .partition: try check(path, nil)
-        case .segment(let directory, let base): try check(directory, base)
+        case .partition: try check(path, base: nil)
+        case .segment(let directory, let base): try check(directory, base: base)
         }
     }
 
-    private mutating func check(_ directory: String, _ base: Offset?) throws {
+    private mutating func check(_ directory: String, base: Offset?) throws {
         let parent = LogTarget.parent(directory)
-        let lock = isOnline ? nil : try LogTarget.lock(parent, files)
-        let folder = try FolderCheck(parent, files, isOnline: isOnline)
+        let lock = isOnline ? nil : try LogTarget.lock(parent, files: files)
+        let checker = try DirectoryCheck(parent, fileSystem: files, isOnline: isOnline)
         let name = directory.split(separator: "/").last.map(String.init) ?? ""
-        try add(try folder.report(on: directory, LogFolder.partition(named: name), only: base))
+        try add(try checker.report(on: directory, partition: LogDirectory.partition(named: name), only: base))
         withExtendedLifetime(lock) {}
     }
 
@@ -166,7 +169,8 @@ extension LogFinding {
     /// `FILE:POSITION: kind: text`, and the number of good records after it.
     var line: String {
         let place = position.map { "\(path):\($0)" } ?? path
-        let rest = damage == nil ? "" : "; the log has \(batchesAfter) good batches with \(recordsAfter) records after it"
+        let rest =
+            damage == nil ? "" : "; the log has \(batchesAfter) good batches with \(recordsAfter) records after it"
         return "\(place): \(kind.rawValue): \(text)\(rest)"
     }
 

@@ -8,7 +8,8 @@ import Reactor
 
 enum LogRepairCommand {
     static let spec = CommandSpec(
-        name: "repair", summary: "Repair a damaged log directory; without --execute only print the plan.", arguments: "DIR",
+        name: "repair", summary: "Repair a damaged log directory; without --execute only print the plan.",
+        arguments: "DIR",
         details: "Copies damaged bytes to SEGMENT.log.POSITION.damaged. With --drop-damaged, the good batches"
             + " keep their offsets and the log gets a gap. With --truncate, the log ends before the first damage. Wrong indexes,"
             + " snapshots and checkpoints are rebuilt.",
@@ -25,13 +26,15 @@ enum LogRepairCommand {
         isClient: false, runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let path = LogTarget.trimmed(try arguments.required(0, "DIR"))
+        let path = LogTarget.trimmed(try arguments.required(0, name: "DIR"))
         try arguments.requireAtMost(1)
         let drops = arguments.has("--drop-damaged")
         let truncates = arguments.has("--truncate")
-        guard !drops || !truncates else { throw UsageError(description: "--drop-damaged and --truncate cannot be combined") }
+        guard !drops || !truncates else {
+            throw UsageError(description: "--drop-damaged and --truncate cannot be combined")
+        }
         let mode: LogRepair.Mode? = drops ? .dropDamaged : truncates ? .truncate : nil
-        let repair = RepairRun(path, mode, executes: arguments.has("--execute"))
+        let repair = RepairRun(path, mode: mode, executes: arguments.has("--execute"))
         return try repair.output.flushing { try repair.run() }
     }
 }
@@ -51,48 +54,54 @@ private struct RepairRun {
     private let files = RealFileSystem()
     let output = Output()
 
-    init(_ path: String, _ mode: LogRepair.Mode?, executes: Bool) {
+    init(_ path: String, mode: LogRepair.Mode?, executes: Bool) {
         self.path = path
         self.mode = mode
         self.executes = executes
     }
 
     func run() throws -> Int32 {
-        guard case .folder = try LogTarget(path, files), try files.attributes(path + "/meta.properties") != nil else {
-            throw Failure("\(path) is not a log directory; repair needs the whole directory with its checkpoints", .notFound)
+        guard case .folder = try LogTarget(path, files: files), try files.attributes(path + "/meta.properties") != nil
+        else {
+            throw Failure(
+                "\(path) is not a log directory; repair needs the whole directory with its checkpoints", code: .notFound
+            )
         }
-        let lock = try LogTarget.lock(path, files)
-        let folder = try FolderCheck(path, files, isOnline: false)
-        let partitions = try folder.partitions()
+        let lock = try LogTarget.lock(path, files: files)
+        let directory = try DirectoryCheck(path, fileSystem: files, isOnline: false)
+        let partitions = try directory.partitions()
         if executes {
             for partition in partitions {
-                for action in try LogRepair.finishInterrupted(folder.directory(of: partition), files) {
+                for action in try LogRepair.finishInterrupted(directory.directory(of: partition), fileSystem: files) {
                     try output.write("\(partition): \(action)\n")
                 }
             }
         }
         var reports: [CheckedLog] = []
-        for partition in partitions { reports.append(CheckedLog(partition: partition, report: try folder.check(partition))) }
-        try show(folder.findings, reports)
-        let code = try executes ? execute(folder, reports) : 0
+        for partition in partitions {
+            reports.append(CheckedLog(partition: partition, report: try directory.check(partition)))
+        }
+        try show(directory.findings, reports: reports)
+        let code = try executes ? execute(directory, reports: reports) : 0
         withExtendedLifetime(lock) {}
         return code
     }
 
     // MARK: Plan
 
-    private func show(_ findings: [LogFinding], _ reports: [CheckedLog]) throws {
+    private func show(_ findings: [LogFinding], reports: [CheckedLog]) throws {
         for finding in findings { try output.write(finding.line + "\n") }
         for checked in reports {
-            let (partition, report) = (checked.partition, checked.report)
+            let partition = checked.partition
+            let report = checked.report
             for finding in report.findings { try output.write(finding.line + "\n") }
-            try offer(partition, report)
+            try printRepairOptions(partition, report: report)
         }
         guard findings.isEmpty, reports.allSatisfy({ $0.report.findings.isEmpty }) else { return }
         try output.write("\(path) has no problems\n")
     }
 
-    private func offer(_ partition: TopicPartition, _ report: LogReport) throws {
+    private func printRepairOptions(_ partition: TopicPartition, report: LogReport) throws {
         let damaged = report.findings.filter { $0.damage != nil }
         guard !executes, let first = damaged.first, let offset = first.offset else { return }
         if partition != RepairRun.metadata {
@@ -109,32 +118,35 @@ private struct RepairRun {
     // MARK: Repair
 
     private func execute(
-        _ folder: FolderCheck, _ reports: [CheckedLog]
+        _ directory: DirectoryCheck, reports: [CheckedLog]
     ) throws -> Int32 {
         let needsMode = reports.contains { $0.report.findings.contains { $0.damage != nil } }
         guard !needsMode || mode != nil else {
             throw UsageError(description: "some batches are damaged; choose --drop-damaged or --truncate")
         }
-        if mode == .dropDamaged, reports.contains(where: { $0.partition == RepairRun.metadata && isDamaged($0.report) }) {
+        if mode == .dropDamaged, reports.contains(where: { $0.partition == RepairRun.metadata && isDamaged($0.report) })
+        {
             throw Failure(
-                "the metadata log must not have gaps; use --truncate, which loses the later metadata records of this node")
+                "the metadata log must not have gaps; use --truncate, which loses the later metadata records of this node"
+            )
         }
         var ends: [TopicPartition: Offset] = [:]
-        var left = 0
-        for checked in reports where !checked.report.findings.isEmpty || folder.lacksRecoveryPoints {
-            let (partition, report) = (checked.partition, checked.report)
-            var repair = LogRepair(folder.directory(of: partition), files, report)
+        var unrepairedCount = 0
+        for checked in reports where !checked.report.findings.isEmpty || directory.lacksRecoveryPoints {
+            let partition = checked.partition
+            let report = checked.report
+            var repair = LogRepair(directory.directory(of: partition), fileSystem: files, report: report)
             ends[partition] = try repair.run(isDamaged(report) ? mode : nil)
             for action in repair.actions { try output.write("\(partition): \(action)\n") }
             let lost = report.findings.filter { $0.kind == .metadataSnapshot || $0.kind == .unreadable }
             for finding in lost { try output.write("\(partition): cannot repair \(finding.path)\n") }
-            left += lost.count
+            unrepairedCount += lost.count
         }
-        if !folder.findings.isEmpty || !ends.isEmpty {
-            try folder.writeCheckpoints(ends)
+        if !directory.findings.isEmpty || !ends.isEmpty {
+            try directory.writeCheckpoints(ends)
             try output.write("updated the checkpoints of \(path)\n")
         }
-        return left == 0 ? 0 : Failure.Code.failure.rawValue
+        return unrepairedCount == 0 ? 0 : Failure.Code.failure.rawValue
     }
 
     private func isDamaged(_ report: LogReport) -> Bool { report.findings.contains { $0.damage != nil } }

@@ -1,5 +1,5 @@
-// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print the offsets of partitions. `martlet offsets --segment` prints
-// a log file by `SegmentDump`.
+// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print the offsets of partitions. `martlet offsets
+// --segment` prints a log file by `SegmentDump`.
 
 import AdminClient
 import Basics
@@ -20,9 +20,9 @@ package enum OffsetsCommand {
             checks every batch of a log file; the exit code is 1 if there are problems.
             """,
         options: TopicOffsets.spec.options + GroupLagOptions.all + [
-            OptionSpec("-g", "--group", value: "GROUP", "Print the offsets of this group. May be repeated."),
+            OptionSpec("-g", "--group", value: "GROUP", help: "Print the offsets of this group. May be repeated."),
             OptionSpec(
-                "--segment", "--files", value: "FILE", "Dump a .log, index, .snapshot or .checkpoint file."),
+                "--segment", "--files", value: "FILE", help: "Dump a .log, index, .snapshot or .checkpoint file."),
             OptionSpec("--records", "--print-data-log", "With --segment: print the records, too."),
         ],
         examples: TopicOffsets.spec.examples + [
@@ -49,7 +49,8 @@ package enum OffsetsCommand {
                 return 0
             }
             try arguments.requireAtMost(0)
-            var dump = SegmentDump(path: path, showsRecords: arguments.has("--records"), json: try arguments.wantsJson())
+            var dump = SegmentDump(
+                path: path, showsRecords: arguments.has("--records"), json: try arguments.wantsJson())
             return try dump.run()
         })
 }
@@ -62,9 +63,10 @@ enum TopicOffsets {
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("-t", "--topic", value: "TOPIC", "The topic, like the argument."),
+            OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, like the argument."),
             OptionSpec(
-                "--at", "--time", value: "TIME", "Print the first offset at or after a time, or earliest, latest, max-timestamp."),
+                "--at", "--time", value: "TIME",
+                help: "Print the first offset at or after a time, or earliest, latest, max-timestamp."),
         ],
         examples: [
             ("martlet topic offsets logs", "print begin, end and count of each partition"),
@@ -73,7 +75,7 @@ enum TopicOffsets {
         run: run)
 
     @Sendable static func run(_ arguments: Arguments) throws {
-        let topic = try arguments.value("-t") ?? arguments.required(0, "TOPIC")
+        let topic = try arguments.value("-t") ?? arguments.required(0, name: "TOPIC")
         try arguments.requireAtMost(arguments.has("-t") ? 0 : 1)
         let json = try arguments.wantsJson()
         let at = try arguments.value("--at").map { try spec($0) }
@@ -84,8 +86,9 @@ enum TopicOffsets {
         if at != nil {
             try atTime(found).print(arguments)
         } else {
-            let isCompacted = isCompacted(topic, session)
-            try listing(of: topic, overview(session, info, found), isCompacted: isCompacted).print(arguments)
+            let isCompacted = isCompacted(topic, session: session)
+            try listing(of: topic, rows: overview(session, info: info, found: found), isCompacted: isCompacted).print(
+                arguments)
             if isCompacted, !json {
                 session.printDiagnostic("topic \(topic) is compacted, so it may have fewer records than COUNT")
             }
@@ -95,7 +98,7 @@ enum TopicOffsets {
         if let error = needed.lazy.compactMap(\.error).first { throw Failure(error) }
     }
 
-    private static func isCompacted(_ topic: String, _ session: Session) -> Bool {
+    private static func isCompacted(_ topic: String, session: Session) -> Bool {
         let settings: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
         return settings?["cleanup.policy"]?.contains("compact") ?? false
     }
@@ -110,7 +113,8 @@ enum TopicOffsets {
         case "max-timestamp", "-3": return .maxTimestamp
         default:
             guard
-                let time = TimeExpression.time(text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
+                let time = TimeExpression.time(
+                    text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
             else { throw UsageError(description: "--at \(text): expected a time such as -1h or 2026-11-21") }
             return .time(time)
         }
@@ -118,8 +122,9 @@ enum TopicOffsets {
 
     private static func atTime(_ found: [FoundOffset]) -> Listing<FoundOffset> {
         Listing(
-            found, .json("topic") { .string($0.partition.topic) }, .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("OFFSET", "offset") { $0.offset == .none ? .null : .int($0.offset.rawValue) },
+            found, .json("topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("OFFSET", key: "offset") { $0.offset == .none ? .null : .int($0.offset.rawValue) },
             .json("timestamp") { $0.timestamp == .none ? .null : .int($0.timestamp.milliseconds) },
             .table("TIMESTAMP") { TimeExpression.text($0.timestamp) })
     }
@@ -136,7 +141,7 @@ enum TopicOffsets {
         var count: Int64? { begin.flatMap { begin in end.map { $0 - begin } } }
     }
 
-    private static func overview(_ session: Session, _ info: TopicInfo, _ found: [FoundOffset]) -> [Row] {
+    private static func overview(_ session: Session, info: TopicInfo, found: [FoundOffset]) -> [Row] {
         let sizes: [ReplicaSize] = session.call(within: session.timeout) { $0.sizes(of: [info], completion: $1) }
         return info.partitions.map { partition in
             let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
@@ -147,17 +152,19 @@ enum TopicOffsets {
                 return item.timestamp
             }
             return Row(
-                partition: partition.partition, begin: item(.start)?.offset, end: item(.end)?.offset, bytes: size?.bytes,
+                partition: partition.partition, begin: item(.start)?.offset, end: item(.end)?.offset,
+                bytes: size?.bytes,
                 first: time(item(firstTimestamp)), last: time(item(.maxTimestamp)))
         }
     }
 
-    private static func listing(of topic: String, _ rows: [Row], isCompacted: Bool) -> Listing<Row> {
+    private static func listing(of topic: String, rows: [Row], isCompacted: Bool) -> Listing<Row> {
         Listing(
-            rows, .json("topic") { _ in .string(topic) }, .both("PARTITION", "partition") { .int($0.partition) },
-            .both("BEGIN", "begin") { .optional($0.begin?.rawValue) }, .both("END", "end") { .optional($0.end?.rawValue) },
-            .both("COUNT", "count") { .optional($0.count) }, .json("compacted") { _ in .bool(isCompacted) },
-            .both("SIZE", "size") { .optional($0.bytes) }, .time("FIRST", "firstTimestamp", \.first),
-            .time("LAST", "lastTimestamp", \.last))
+            rows, .json("topic") { _ in .string(topic) }, .both("PARTITION", key: "partition") { .int($0.partition) },
+            .both("BEGIN", key: "begin") { .optional($0.begin?.rawValue) },
+            .both("END", key: "end") { .optional($0.end?.rawValue) },
+            .both("COUNT", key: "count") { .optional($0.count) }, .json("compacted") { _ in .bool(isCompacted) },
+            .both("SIZE", key: "size") { .optional($0.bytes) }, .time("FIRST", key: "firstTimestamp", time: \.first),
+            .time("LAST", key: "lastTimestamp", time: \.last))
     }
 }

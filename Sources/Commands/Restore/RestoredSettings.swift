@@ -1,5 +1,5 @@
-// The settings of a restored topic. A restore must not delete the records that it brings back, whatever the new brokers' defaults are
-// and however long the records have been waiting in the bucket.
+// Computes the settings of a restored topic. Retention must not delete the restored records, regardless of their age or
+// the new brokers' defaults.
 
 import Basics
 import Configuration
@@ -20,14 +20,17 @@ struct RestoredSettings {
         values["cleanup.policy"] = values["cleanup.policy"] ?? "delete"
         values.merge(overrides) { $1 }
         values["retention.bytes"] = values["retention.bytes"] ?? "-1"
-        guard let retention = values["retention.ms"].flatMap(wholeNumber).map(Int64.init) else {
+        guard let retention = values["retention.ms"].flatMap(parseInteger).map(Int64.init) else {
             values["retention.ms"] = "-1"
             warning = "its former retention was not saved, so it gets retention.ms=-1"
             return
         }
-        guard retention >= 0, let oldest, case let age = now.milliseconds - oldest.milliseconds, age > retention else { return }
+        guard retention >= 0, let oldest, case let age = now.milliseconds - oldest.milliseconds, age > retention else {
+            return
+        }
         guard overrides["retention.ms"] == nil else {
-            warning = "retention.ms=\(retention) will delete restored records, the oldest from \(TimeExpression.text(oldest))"
+            warning =
+                "retention.ms=\(retention) will delete restored records, the oldest from \(TimeExpression.text(oldest))"
             return
         }
         let extended = (age / RestoredSettings.day + 8) * RestoredSettings.day

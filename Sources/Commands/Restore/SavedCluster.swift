@@ -1,4 +1,4 @@
-// What the bucket has of a cluster, read through one of its brokers.
+// Reads a cluster's backup (topics, settings and offsets) from the tiered storage bucket, through a broker.
 
 import Basics
 import Bytes
@@ -8,9 +8,9 @@ import Configuration
 import Log
 import WireProtocol
 
-/// The description of a topic.
+/// A topic's saved metadata.
 struct SavedTopic {
-    /// The id of its objects; nil for a topic that has kept nothing in the bucket.
+    /// The ID under which the topic's objects are stored; nil if it has no tiered data.
     let id: Uuid?
     let name: String
     let partitionCount: Int32
@@ -22,8 +22,11 @@ struct SavedTopic {
 
     init?(_ value: JsonValue, id: Uuid? = nil) {
         guard let name = value["name"]?.text, let count = value["partitions"]?.integer, count > 0 else { return nil }
-        (self.id, self.name, partitionCount) = (id, name, Int32(clamping: count))
-        (replicaCount, settings) = (Int(value["replicas"]?.integer ?? 1), value["settings"]?.texts ?? [])
+        self.id = id
+        self.name = name
+        partitionCount = Int32(clamping: count)
+        replicaCount = Int(value["replicas"]?.integer ?? 1)
+        settings = value["settings"]?.texts ?? []
         inherited = value["inherited"]?.texts ?? []
         deleted = value["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
     }
@@ -33,7 +36,9 @@ struct SavedCluster {
     let session: Session
 
     private func entries(_ request: String) throws -> [ConfigEntry] {
-        let result: Result<[ConfigEntry], ClientError> = session.result { $0.describeConfigs(.bucket(request), completion: $1) }
+        let result: Result<[ConfigEntry], ClientError> = session.result {
+            $0.describeConfigs(.bucket(request), completion: $1)
+        }
         switch result {
         case .failure(.refused(.invalidRequest, _)), .failure(.refused(.unknownServerError, _)):
             throw Failure("the broker knows no bucket: it runs Apache Kafka or an older release of Martlet")
@@ -42,13 +47,14 @@ struct SavedCluster {
         }
     }
 
-    /// The names below `folder`, without it.
-    func list(_ folder: String) throws -> [(name: Substring, size: Int)] {
-        var (found, after) = ([(name: Substring, size: Int)](), "")
+    /// Lists the objects under `directory`, with names relative to it.
+    func list(_ directory: String) throws -> [(name: Substring, size: Int)] {
+        var found = [(name: Substring, size: Int)]()
+        var after = ""
         while true {
-            let page = try entries("list \(folder) \(after)")
-            let objects = page.filter { $0.name.hasPrefix(folder) }
-            found += objects.map { ($0.name.dropFirst(folder.count), Int($0.value ?? "") ?? 0) }
+            let page = try entries("list \(directory) \(after)")
+            let objects = page.filter { $0.name.hasPrefix(directory) }
+            found += objects.map { ($0.name.dropFirst(directory.count), Int($0.value ?? "") ?? 0) }
             guard objects.count < page.count, let last = objects.map(\.name).max(), last > after else { return found }
             after = last
         }
@@ -56,8 +62,8 @@ struct SavedCluster {
 
     /// Nil if there is no such object.
     func text(_ name: String) throws -> String? {
-        let pieces = try entries("get \(name)").compactMap(\.value)
-        return pieces.isEmpty ? nil : pieces.joined()
+        let chunks = try entries("get \(name)").compactMap(\.value)
+        return chunks.isEmpty ? nil : chunks.joined()
     }
 
     func json(_ name: String) throws -> JsonValue? {
@@ -74,7 +80,8 @@ struct SavedCluster {
         try entries("clusters").filter { $0.name.hasSuffix("/") }.map { String($0.name.dropLast()) }
     }
 
-    /// The topics with objects, by name; of namesakes the one that was deleted last comes last, and one that never was behind it.
+    /// The tiered topics, sorted by name and then by deletion time. Among topics with the same name, one that was never
+    /// deleted comes last.
     func topics() throws -> [SavedTopic] {
         try list("topics/").compactMap { entry in
             try Uuid(String(entry.name)).flatMap { id in try json("topics/\(id)").flatMap { SavedTopic($0, id: id) } }
@@ -83,20 +90,28 @@ struct SavedCluster {
 
     func objects(of id: Uuid) throws -> SavedObjects { SavedObjects(try list("log/\(id)/")) }
 
-    private static func writers(in text: String) -> Set<WriterId> { Set(text.split(separator: ",").compactMap { WriterId($0) }) }
+    private static func writers(in text: String) -> Set<WriterId> {
+        Set(text.split(separator: ",").compactMap { WriterId($0) })
+    }
 
     /// The writers whose objects this cluster reads; nil if the broker runs a release without writer IDs.
     func trustedWriters() throws -> Set<WriterId>? {
-        let result: Result<[ConfigEntry], ClientError> = session.result { $0.describeConfigs(.bucket("writers"), completion: $1) }
+        let result: Result<[ConfigEntry], ClientError> = session.result {
+            $0.describeConfigs(.bucket("writers"), completion: $1)
+        }
         if case .failure(.refused(.invalidRequest, _)) = result { return nil }
         return SavedCluster.writers(in: try session.value(result).compactMap(\.value).joined())
     }
 
     func trust(_ writers: Set<WriterId>) throws {
-        let keys = try writers.subtracting(trustedWriters() ?? writers).map { TieringConfiguration.writerPrefix + "\($0)" }.sorted()
+        let keys = try writers.subtracting(trustedWriters() ?? writers).map {
+            TieringConfiguration.writerPrefix + "\($0)"
+        }.sorted()
         for start in stride(from: 0, to: keys.count, by: 500) {
-            let changes = keys[start...].prefix(500).map { ConfigChange($0, .set, TieringConfiguration.trustedWriter) }
-            try session.admin { $0.alterConfigs(.broker(nil), changes, completion: $1) } as Void
+            let changes = keys[start...].prefix(500).map {
+                ConfigChange($0, operation: .set, value: TieringConfiguration.trustedWriter)
+            }
+            try session.admin { $0.alterConfigs(.broker(nil), changes: changes, completion: $1) } as Void
         }
     }
 
@@ -105,12 +120,15 @@ struct SavedCluster {
         guard try trustedWriters() != nil else { return [] }
         return try list("writers/").map { entry in
             SavedHistory(
-                id: String(entry.name.suffix(8)), writers: SavedCluster.writers(in: try text("writers/\(entry.name)") ?? ""))
+                id: String(entry.name.suffix(8)),
+                writers: SavedCluster.writers(in: try text("writers/\(entry.name)") ?? ""))
         }
     }
 
-    /// The latest description of the cluster.
-    func description() throws -> JsonValue { try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null }
+    /// The most recently saved cluster metadata.
+    func description() throws -> JsonValue {
+        try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null
+    }
 
     /// The values of `martlet.remote.owner`.
     func ownerTokens() throws -> [String] {
@@ -118,7 +136,7 @@ struct SavedCluster {
         return splitList(settings.first { $0.name == TieringConfiguration.ownerKey }?.value ?? "")
     }
 
-    /// The offsets of consumer groups, or of share groups, by group. `ids` has the topics that are restored.
+    /// The saved consumer or share group offsets, by group. `ids` maps the restored topics to their IDs.
     func offsets(ofShareGroups: Bool, in ids: [String: Uuid]) throws -> [String: [(TopicPartition, Offset)]] {
         var found: [String: [(TopicPartition, Offset)]] = [:]
         for entry in try list("offsets/") where entry.name.hasPrefix(ofShareGroups ? "shares-" : "groups-") {
@@ -137,5 +155,7 @@ struct SavedCluster {
 }
 
 extension JsonValue {
-    var texts: [(name: String, value: String)] { namedValues.compactMap { field in field.value.text.map { (field.name, $0) } } }
+    var texts: [(name: String, value: String)] {
+        namedValues.compactMap { field in field.value.text.map { (field.name, $0) } }
+    }
 }

@@ -1,4 +1,5 @@
-// Works out from the object names which records of a topic a restore brings back, and from which history.
+// Determines from bucket object names which records of a topic can be restored. If a cluster was cloned, the bucket may
+// hold diverging histories, and one must be chosen.
 
 import Basics
 import Bytes
@@ -20,28 +21,32 @@ struct SavedObjects {
         }
     }
 
-    var writers: Set<WriterId> { Set(names.values.joined().compactMap(\.writer) + marks.values.joined().compactMap(\.writer)) }
-    var lastEpoch: LeaderEpoch { (names.values.joined().map(\.epoch) + marks.values.joined().map(\.epoch)).max() ?? LeaderEpoch(0) }
+    var writers: Set<WriterId> {
+        Set(names.values.joined().compactMap(\.writer) + marks.values.joined().compactMap(\.writer))
+    }
+    var lastEpoch: LeaderEpoch {
+        (names.values.joined().map(\.epoch) + marks.values.joined().map(\.epoch)).max() ?? LeaderEpoch(0)
+    }
 }
 
 /// The records of one topic in one history.
 struct SavedRecords {
-    /// Only of partitions with objects.
+    /// The restorable offset range of each partition that has objects.
     private(set) var offsets: [Int32: Range<Offset>] = [:]
     private(set) var lastObjects: [Int32: ObjectName] = [:]
-    /// The parts of `offsets` that no object has.
+    /// The ranges within `offsets` that no object covers.
     private(set) var holes: [(partition: Int32, offsets: Range<Offset>)] = []
     /// The retention times of the objects; nil without objects.
     private(set) var times: ClosedRange<Timestamp>?
 
-    /// A broker continues behind the last object of the latest leader.
+    /// Each partition ends after the last object of its highest leader epoch, where a broker would resume.
     init(_ objects: SavedObjects, of writers: Set<WriterId>) {
         for index in Set(objects.names.keys).union(objects.marks.keys).sorted() {
             let names = (objects.names[index] ?? []).filter { $0.writer.map(writers.contains) ?? true }
             let last = names.max { ($0.epoch, $0.end) < ($1.epoch, $1.end) }
-            // Older releases wrote no start mark where an object begins.
+            // Older releases wrote no log start marker when the start offset was on an object boundary.
             var start = last?.writer == nil ? names.first?.base ?? .zero : .zero
-            // A mark above the objects of a later leader is from before an unclean election.
+            // A start marker beyond a later leader's objects predates an unclean election and is ignored.
             if let mark = objects.marks[index]?.last(where: { $0.writer.map(writers.contains) ?? true }),
                 last.map({ $0.epoch <= mark.epoch || $0.end >= mark.offset }) ?? true
             {
@@ -65,7 +70,7 @@ struct SavedRecords {
 struct SavedHistory {
     static let option = OptionSpec(
         "--history", value: "ID",
-        "Whose records to restore if a copy of the cluster has also uploaded. Default: the bucket's last owner.")
+        help: "Whose records to restore if a copy of the cluster has also uploaded. Default: the bucket's last owner.")
 
     let id: String
     let writers: Set<WriterId>
@@ -77,7 +82,8 @@ struct SavedHistory {
         var newest: Timestamp { records.flatMap(\.lastObjects.values).map(\.time).max() ?? .none }
         var count: Int64 { records.reduce(0) { $0 + $1.count } }
 
-        /// Whether `other` is a later state of this history. The copy of a running cluster also knows all its writers, but diverges.
+        /// Whether `other` is a later state of this history. The copy of a running cluster also knows all its writers,
+        /// but diverges.
         func isContinued(by other: Candidate, in topics: [SavedObjects]) -> Bool {
             guard history.writers.isSubset(of: other.history.writers) else { return false }
             let added = other.history.writers.subtracting(history.writers)
@@ -91,15 +97,17 @@ struct SavedHistory {
     }
 
     /// Returns the writers whose objects are restored, and a line of the plan for each history that is left out.
-    static func choose(for topics: [SavedObjects], _ saved: SavedCluster, _ arguments: Arguments) throws -> (
+    static func choose(for topics: [SavedObjects], saved: SavedCluster, arguments: Arguments) throws -> (
         writers: Set<WriterId>, omitted: [String]
     ) {
         var candidates: [Candidate] = []
         for history in try saved.histories().sorted(by: { $0.writers.count > $1.writers.count }) {
             let candidate = Candidate(history: history, records: topics.map { SavedRecords($0, of: history.writers) })
-            if !candidates.contains(where: { candidate.isContinued(by: $0, in: topics) }) { candidates.append(candidate) }
+            if !candidates.contains(where: { candidate.isContinued(by: $0, in: topics) }) {
+                candidates.append(candidate)
+            }
         }
-        // Only a cluster that has proven to own the bucket names its writers there.
+        // Only a cluster with confirmed bucket ownership lists its writers in the saved metadata.
         let owner = Set((try saved.description()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
         var chosen =
             candidates.first { $0.history.writers.isSubset(of: owner) }
@@ -107,12 +115,13 @@ struct SavedHistory {
         if let wanted = arguments.value("--history") {
             chosen = candidates.first { $0.history.id == wanted }
             if chosen == nil {
-                throw Failure("the bucket has no history \(wanted.printable); --dry-run lists its histories", .notFound)
+                throw Failure(
+                    "the bucket has no history \(wanted.printable); --dry-run lists its histories", code: .notFound)
             }
         }
         guard let chosen else { return (Set(topics.flatMap(\.writers)), []) }
         let omitted = candidates.filter { $0.history.id != chosen.history.id }.map {
-            "the history of a copy of the cluster, with \(counted(Int($0.count), "record")) up to \(TimeExpression.text($0.newest)); "
+            "the history of a copy of the cluster, with \(counted(Int($0.count), singular: "record")) up to \(TimeExpression.text($0.newest)); "
                 + "--history \($0.history.id.printable) restores that one instead"
         }
         return (chosen.history.writers, omitted)

@@ -1,5 +1,5 @@
-// `martlet queue …`: the commands for queues. The queue `jobs` is the topic and the share group `queue.jobs`. What has no such
-// log goes through the management API (`FoundQueue`).
+// `martlet queue …`: manages queues. The queue `jobs` is backed by the topic and share group `queue.jobs`. Other queues
+// are reached through the management API (see `ResolvedQueue`).
 
 import AdminClient
 import Basics
@@ -15,12 +15,13 @@ package enum QueueCommand {
     package static let spec = CommandSpec(
         name: "queue", summary: "Create queues, send messages to them, and take them out.",
         subcommands: [
-            QueueCreation.spec, QueueDeclaring.spec, list, describe, BindingEnd.queue.bind, BindingEnd.queue.unbind, publish, get,
+            QueueCreation.spec, QueueDeclareCommand.spec, list, describe, BindingDestinationKind.queue.bind,
+            BindingDestinationKind.queue.unbind, publish, get,
             QueueTransfer.move, purge, delete,
         ])
 
-    /// What `describe` shows of the object of the management API.
-    private static let declaredFacts = [
+    /// The management API fields that `describe` shows.
+    private static let definitionFields = [
         "vhost", "type", "consumers", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
         "effective_policy_definition",
     ]
@@ -31,7 +32,8 @@ package enum QueueCommand {
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List queues with their messages.", details: states,
-        options: CommandSpec.hostListOptions, examples: [("martlet queue list", "list the queues of all virtual hosts")],
+        options: CommandSpec.hostListOptions,
+        examples: [("martlet queue list", "list the queues of all virtual hosts")],
         run: runList)
 
     private static let describe = CommandSpec(
@@ -47,7 +49,8 @@ package enum QueueCommand {
             --timeout, by default 30s. With --set, and to a temporary queue, each message waits until the one before is stored.
             """,
         options: ProduceCommand.options.filter {
-            ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains($0.names[0])
+            ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains(
+                $0.names[0])
         } + [MessageSender.propertyOption, CommandSpec.hostOption],
         examples: [
             ("seq 10 | martlet queue publish jobs", "send ten messages"),
@@ -61,7 +64,7 @@ package enum QueueCommand {
             has their properties of AMQP then. martlet consume queue.NAME prints them without taking them.
             """,
         options: [
-            OptionSpec("-n", "--max-messages", "--count", value: "N", "Take at most N messages. Default: 1."),
+            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Take at most N messages. Default: 1."),
             OptionSpec("--requeue", "Put the messages back."), CommandSpec.hostOption,
         ]
             + WorkCommand.spec.options.filter { ["-f", "-K", "-o"].contains($0.names[0]) },
@@ -72,20 +75,23 @@ package enum QueueCommand {
 
     private static let purge = CommandSpec(
         name: "purge", summary: "Delete all messages of a queue.", arguments: "QUEUE",
-        details: "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
+        details:
+            "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
         options: [CommandSpec.hostOption, CommandSpec.yesOption],
         examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
 
     private static let delete = CommandSpec(
         name: "delete", summary: "Delete queues with their messages and dead letters.", arguments: "QUEUE…",
         options: [
-            OptionSpec("--if-exists", "Do not fail if a queue does not exist."), CommandSpec.hostOption, CommandSpec.yesOption,
+            OptionSpec("--if-exists", "Do not fail if a queue does not exist."), CommandSpec.hostOption,
+            CommandSpec.yesOption,
         ],
         examples: [("martlet queue delete jobs -y", "delete a queue without confirmation")], run: runDelete)
 
     /// The queue of the only argument, with its report.
-    private static func queue(_ arguments: Arguments, _ session: Session, isExact: Bool = false) throws -> FoundQueue {
-        var queue = try FoundQueue.require(arguments.only("QUEUE"), arguments, session, isExact: isExact)
+    private static func queue(_ arguments: Arguments, session: Session, isExact: Bool = false) throws -> ResolvedQueue {
+        var queue = try ResolvedQueue.require(
+            arguments.only("QUEUE"), arguments: arguments, session: session, isExact: isExact)
         try queue.fetchReport(session)
         return queue
     }
@@ -93,36 +99,44 @@ package enum QueueCommand {
     @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
-        let rows = try FoundQueue.all(arguments, session)
-        typealias Column = Listing<FoundQueue>.Column
-        var columns: [Column] = [.both("QUEUE", "name") { .string($0.name) }, .json("topic") { .optional($0.topic) }]
+        let rows = try ResolvedQueue.all(arguments, session: session)
+        typealias Column = Listing<ResolvedQueue>.Column
+        var columns: [Column] = [
+            .both("QUEUE", key: "name") { .string($0.name) }, .json("topic") { .optional($0.topic) },
+        ]
         columns += ["ready", "unacked", "delayed", "dead"].map { name in
-            .both(name.uppercased(), name) { .optional($0.counts.first { $0.name == name }?.value) }
+            .both(name.uppercased(), key: name) { .optional($0.counts.first { $0.name == name }?.value) }
         }
-        columns += ["consumers", "type"].map { name in .both(name.uppercased(), name) { Json($0.definition?[name] ?? .null) } }
-        try Listing(rows, columns: columns + [.both("VHOST", "vhost") { .optional($0.host) }]).print(arguments)
+        columns += ["consumers", "type"].map { name in
+            .both(name.uppercased(), key: name) { Json($0.definition?[name] ?? .null) }
+        }
+        try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.host) }]).print(arguments)
         if rows.isEmpty { session.printDiagnostic("there is no queue; martlet queue create NAME makes one") }
     }
 
     @Sendable private static func runDescribe(_ arguments: Arguments) throws {
         let session = try Session(arguments)
-        var queue = try queue(arguments, session)
+        var queue = try queue(arguments, session: session)
         try queue.fetchDefinition(session)
-        var facts: [(String, Json)] = [
+        var attributes: [(String, Json)] = [
             ("name", .string(queue.name)), ("topic", .optional(queue.topic)), ("group", .optional(queue.log?.name)),
         ]
-        facts += queue.counts.map { ($0.name, .optional($0.value)) }
+        attributes += queue.counts.map { ($0.name, .optional($0.value)) }
         var entries: [ConfigEntry] = []
         if let topic = queue.log?.name {
             let coordinator = session.coordinator(of: topic)
             let group: DescribedGroup? = try? session.admin { $0.describeShareGroup(coordinator.value, completion: $1) }
             entries = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
             entries += (try? session.admin { $0.describeConfigs(.group(topic), completion: $1) }) ?? []
-            facts += [("workers", .int(group?.members.count ?? 0)), ("active_worker", .optional(queue.report?.records?.active))]
+            attributes += [
+                ("workers", .int(group?.members.count ?? 0)),
+                ("active_worker", .optional(queue.report?.records?.active)),
+            ]
         }
-        facts += declaredFacts.compactMap { name in queue.definition?[name].map { (name, Json($0)) } }
+        attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, Json($0)) } }
         let bindings =
-            queue.definition == nil ? [] : try session.fetch(queue.path + ["bindings"]).items.filter { $0["source"]?.text != "" }
+            queue.definition == nil
+            ? [] : try session.fetch(queue.path + ["bindings"]).items.filter { $0["source"]?.text != "" }
         let settings = QueueCreation.settings.map { setting in
             (
                 name: String(setting.option.names[0].dropFirst(2)), key: setting.key,
@@ -132,26 +146,31 @@ package enum QueueCommand {
         let notes = ShareReport(records: queue.report?.records.map { [$0] } ?? []).notes
         guard try !arguments.wantsJson() else {
             let values = Json.object(settings.map { ($0.key, .string($0.value)) })
-            facts += [("dead_letter_topic", .optional(queue.report?.letterTopic)), ("settings", values)]
-            try Json.object(facts + [("bindings", .array(bindings.map(Json.init))), ("notes", .array(notes.map(Json.string)))])
-                .print()
+            attributes += [("dead_letter_topic", .optional(queue.report?.deadLetterTopic)), ("settings", values)]
+            try Json.object(
+                attributes + [("bindings", .array(bindings.map(Json.init))), ("notes", .array(notes.map(Json.string)))]
+            )
+            .print()
             return
         }
         var table = TextTable("FACT", "VALUE")
-        table.rows = facts.map { [$0.0.replacing("_", with: " "), $0.1.cell] }
-        table.rows += settings.map { [$0.name.replacing("-", with: " "), SettingUnit.meaning(of: $0.value, $0.key) ?? $0.value] }
+        table.rows = attributes.map { [$0.0.replacing("_", with: " "), $0.1.cell] }
+        table.rows += settings.map {
+            [$0.name.replacing("-", with: " "), SettingUnit.humanReadable(of: $0.value, key: $0.key) ?? $0.value]
+        }
         let exchange =
             queue.definition?["arguments"]?["x-dead-letter-exchange"]
             ?? queue.definition?["effective_policy_definition"]?["dead-letter-exchange"]
         let routed = exchange?.text.map { "to the exchange \(ExchangeCommand.pathName($0))" }
-        table.rows.append(["dead letters", queue.report?.letterTopic ?? routed ?? "not kept"])
-        try TextTable.printText(table.text(withHeadings: false) + BindingEnd.table(of: bindings))
+        table.rows.append(["dead letters", queue.report?.deadLetterTopic ?? routed ?? "not kept"])
+        try TextTable.printText(table.text(withHeadings: false) + BindingDestinationKind.table(of: bindings))
         for note in notes { session.printDiagnostic(note) }
     }
 
     @Sendable private static func runPublish(_ arguments: Arguments) throws {
-        let (name, session) = (try arguments.required(0, "QUEUE"), try Session(arguments))
-        var found = try FoundQueue.require(name, arguments, session)
+        let name = try arguments.required(0, name: "QUEUE")
+        let session = try Session(arguments)
+        var found = try ResolvedQueue.require(name, arguments: arguments, session: session)
         guard let topic = found.topic, !arguments.has("--set") else {
             if let option = ["-k", "-K", "--delay", "--deliver-at", "--report"].first(where: arguments.has) {
                 throw UsageError(description: "\(option) works neither with --set nor for a temporary queue")
@@ -160,24 +179,27 @@ package enum QueueCommand {
             guard found.host == arguments.virtualHost else {
                 throw UsageError(description: "--set needs -p and the queue's own name")
             }
-            return try MessageSender(arguments, session, queue: found.name).run()
+            return try MessageSender(arguments, session: session, queue: found.name).run()
         }
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
         let queue = QueueConfiguration(Dictionary(entries.map { ($0.name, $0.value ?? "") }) { first, _ in first })
-        // A batch is stored whole or not at all, so small ones fill a queue up to its limit.
-        let most = min(queue.recordsMax.map { $0 / 1000 } ?? .max, queue.bytesMax.map { $0 / 100_000 } ?? .max)
-        try ProduceJob(arguments, queue: (topic, queue.rejects ? max(1, most) : .max)).run()
+        // A batch is accepted or rejected as a whole, so small batches are needed to fill a queue close to its limit.
+        let maxBatchRecords = min(
+            queue.maxRecords.map { $0 / 1000 } ?? .max, queue.maxBytes.map { $0 / 100_000 } ?? .max)
+        try ProduceJob(arguments, queue: (topic, queue.rejectsOnOverflow ? max(1, maxBatchRecords) : .max)).run()
     }
 
     @Sendable private static func runGet(_ arguments: Arguments) throws {
-        let (wanted, session) = (try arguments.int("-n", in: 1...Int.max) ?? 1, try Session(arguments))
-        var queue = try queue(arguments, session, isExact: true)
+        let wanted = try arguments.int("-n", in: 1...Int.max) ?? 1
+        let session = try Session(arguments)
+        var queue = try queue(arguments, session: session, isExact: true)
         guard !queue.isStream else {
-            throw Failure("a stream keeps its messages; martlet consume \(queue.topic ?? "") --offset start -e prints them")
+            throw Failure(
+                "a stream keeps its messages; martlet consume \(queue.topic ?? "") --offset start -e prints them")
         }
         guard let report = queue.report, !arguments.has("--requeue") else {
             try queue.fetchDefinition(session)
-            return try QueueTransfer.get(wanted, of: queue, arguments, session)
+            return try QueueTransfer.get(wanted, of: queue, arguments: arguments, session: session)
         }
         let count = min(wanted, report.readyCount ?? wanted)
         guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
@@ -186,48 +208,57 @@ package enum QueueCommand {
 
     @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
-        var queue = try queue(arguments, session, isExact: true)
+        var queue = try queue(arguments, session: session, isExact: true)
         try queue.fetchDefinition(session)
         guard !queue.isStream else {
             throw Failure("a stream keeps its messages; martlet topic delete-records \(queue.topic ?? "") deletes some")
         }
-        let held = queue.report?.records.map { "\($0.waiting + $0.available + $0.acquired + $0.delayed)" }
-        let keepsHeld = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
-        let count = (keepsHeld ? queue.definition?["messages_ready"]?.text : held) ?? "all"
-        let extent = keepsHeld ? "" : ", also those that workers hold"
+        let held = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
+        let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
+        let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : held) ?? "all"
+        let extent = keepsUnacked ? "" : ", also those that workers hold"
         try arguments.confirm("Delete \(count) messages of queue \(queue.name.printable)\(arguments.inHost)\(extent)?")
-        if !keepsHeld, let topic = queue.log?.name {
+        if !keepsUnacked, let topic = queue.log?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
             let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
         } else {
-            try session.send(.delete, queue.path + ["contents"])
+            try session.send(.delete, path: queue.path + ["contents"])
         }
         session.printDiagnostic("deleted \(count) messages of queue \(queue.name.printable)")
     }
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws {
-        _ = try arguments.required(0, "QUEUE")
+        _ = try arguments.required(0, name: "QUEUE")
         try arguments.confirm(
             "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all messages and dead letters?"
         )
         let session = try Session(arguments)
         for name in arguments.positional {
-            let find = arguments.has("--if-exists") ? FoundQueue.find : { try FoundQueue.require($0, $1, $2, isExact: $3) }
+            let find =
+                arguments.has("--if-exists")
+                ? ResolvedQueue.find : { try ResolvedQueue.require($0, arguments: $1, session: $2, isExact: $3) }
             guard let queue = try find(name, arguments, session, true) else { continue }
-            if let topic = queue.log?.name { try deleteLog(topic, session) } else { try session.send(.delete, queue.path) }
+            if let topic = queue.log?.name {
+                try deleteLog(topic, session: session)
+            } else {
+                try session.send(.delete, path: queue.path)
+            }
             session.printDiagnostic("deleted queue \(queue.name.printable)")
         }
     }
 
-    private static func deleteLog(_ topic: String, _ session: Session) throws {
-        // A topic for dead letters with another name may be that of other groups, too.
-        let letters = try session.values(of: DeadLetterTopic.nameKey, for: [.group(topic)])[topic]
-        let topics = [topic] + (letters == QueueCreation.letterTopic(of: topic) ? [QueueCreation.letterTopic(of: topic)] : [])
+    private static func deleteLog(_ topic: String, session: Session) throws {
+        // Delete only the default dead-letter topic; one with a custom name may be shared with other groups.
+        let deadLetterTopic = try session.values(of: DeadLetterTopic.nameKey, for: [.group(topic)])[topic]
+        let topics =
+            [topic]
+            + (deadLetterTopic == QueueCreation.deadLetterTopic(of: topic)
+                ? [QueueCreation.deadLetterTopic(of: topic)] : [])
         let outcomes: [Admin.Outcome] = try session.admin { $0.deleteTopics(topics, completion: $1) }
         if let error = outcomes.first(where: { $0.name == topic })?.error { throw Failure(error) }
         let coordinator = session.coordinator(of: topic)
-        // The group stays while it has members. It has no records any more.
+        // Best effort: a group with members cannot be deleted, but its records are already gone.
         try? session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
     }
 }

@@ -18,12 +18,14 @@ enum TopicDeleteRecords {
             """,
         options: [
             OptionSpec(
-                "--before", "--offset", value: "PLACE", "Delete before an offset, the end, or a time such as -7d."),
-            OptionSpec("--partitions", "-p", value: "N,…", "Delete only in these partitions of the topics."),
+                "--before", "--offset", value: "PLACE", help: "Delete before an offset, the end, or a time such as -7d."
+            ),
+            OptionSpec("--partitions", "-p", value: "N,…", help: "Delete only in these partitions of the topics."),
             OptionSpec(
                 "--from-file", "--offset-json-file", value: "FILE",
-                "Read lines of topic,partition,offset or Kafka's JSON."),
-            OptionSpec("--execute", "Delete the records."), OptionSpec("--dry-run", "Only print the plan. This is the default."),
+                help: "Read lines of topic,partition,offset or Kafka's JSON."),
+            OptionSpec("--execute", "Delete the records."),
+            OptionSpec("--dry-run", "Only print the plan. This is the default."),
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
@@ -36,7 +38,7 @@ enum TopicDeleteRecords {
         ],
         runForCode: run)
 
-    private enum Place {
+    private enum Cutoff {
         case offset(Offset)
         case found(OffsetSpec)
     }
@@ -51,7 +53,7 @@ enum TopicDeleteRecords {
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         _ = try arguments.wantsJson()
-        let before = try arguments.value("--before").map { try place($0) }
+        let before = try arguments.value("--before").map { try cutoff($0) }
         let table = try arguments.value("--from-file").map { try offsets(ofFile: $0) }
         guard (before == nil) != (table == nil) else {
             throw UsageError(description: "expected either --before or --from-file")
@@ -62,70 +64,80 @@ enum TopicDeleteRecords {
         let scope = try TopicScope(arguments.positional, partitions: arguments.value("--partitions"))
         guard table != nil || !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
         let session = try Session(arguments)
-        let places: [(TopicPartition, Place)]
+        let cutoffs: [(TopicPartition, Cutoff)]
         if let table {
-            places = table.offsets(of: "").map { ($0.key, $0.value.offset == .none ? .found(.end) : .offset($0.value.offset)) }
-                .sorted { $0.0 < $1.0 }
+            cutoffs = table.offsets(of: "").map {
+                ($0.key, $0.value.offset == .none ? .found(.end) : .offset($0.value.offset))
+            }
+            .sorted { $0.0 < $1.0 }
         } else {
-            places = try scope.partitions(session).compactMap { partition in before.map { (partition, $0) } }
+            cutoffs = try scope.partitions(session).compactMap { partition in before.map { (partition, $0) } }
         }
-        let deletions = try deletions(places, session)
-        let isExecuted = arguments.isExecuted
+        let deletions = try deletions(cutoffs, session: session)
+        let isExecuted = arguments.shouldExecute
         let due = deletions.filter { $0.count > 0 }
         try Listing(
             deletions,
-            .both("TOPIC", "topic") { .string($0.partition.topic) },
-            .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("BEGIN", "begin") { .int($0.begin.rawValue) }, .both("NEW-BEGIN", "newBegin") { .int($0.newBegin.rawValue) },
-            .both("COUNT", "count") { .int($0.count) }
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("BEGIN", key: "begin") { .int($0.begin.rawValue) },
+            .both("NEW-BEGIN", key: "newBegin") { .int($0.newBegin.rawValue) },
+            .both("COUNT", key: "count") { .int($0.count) }
         ).print(arguments) { .object([("executed", .bool(isExecuted)), ("partitions", $0)]) }
         guard !due.isEmpty else {
             session.printDiagnostic("there are no records to delete")
             return 0
         }
-        if isExecuted { return try delete(due, session) }
+        if isExecuted { return try delete(due, session: session) }
         session.printDiagnostic("nothing was deleted; --execute deletes the records")
         return 0
     }
 
     private static func offsets(ofFile path: String) throws -> OffsetTable {
         let table = try OffsetTable(path: path, allowsEnd: true)
-        // The offset of one group says nothing of what others have read.
+        // Reject group offsets: other groups may not have read that far.
         guard let group = table.names.first(where: { !$0.isEmpty }) else { return table }
-        throw Failure("\(path) has offsets of groups, such as '\(group.printable)'; expected topic,partition,offset", .usage)
+        throw Failure(
+            "\(path) has offsets of groups, such as '\(group.printable)'; expected topic,partition,offset", code: .usage
+        )
     }
 
     /// A plain number is always an offset here. If it could be a time, a mistake would delete records.
-    private static func place(_ text: String) throws(UsageError) -> Place {
+    private static func cutoff(_ text: String) throws(UsageError) -> Cutoff {
         if text == "end" || text == "latest" { return .found(.end) }
         if let offset = Int64(text), offset >= 0 { return .offset(Offset(offset)) }
-        let time = TimeExpression.time(text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
-        guard let time else { throw UsageError(description: "--before \(text): expected an offset, end, or a time such as -7d") }
+        let time = TimeExpression.time(
+            text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
+        guard let time else {
+            throw UsageError(description: "--before \(text): expected an offset, end, or a time such as -7d")
+        }
         return .found(.time(time))
     }
 
     /// Computes the new start offsets. An offset outside of a partition becomes its start or end.
-    private static func deletions(_ places: [(TopicPartition, Place)], _ session: Session) throws -> [Deletion] {
-        let requested = places.flatMap { partition, place -> [(TopicPartition, OffsetSpec)] in
-            guard case .found(let place) = place, place != .end else { return [(partition, .start), (partition, .end)] }
-            return [(partition, .start), (partition, .end), (partition, place)]
+    private static func deletions(_ cutoffs: [(TopicPartition, Cutoff)], session: Session) throws -> [Deletion] {
+        let requested = cutoffs.flatMap { partition, cutoff -> [(TopicPartition, OffsetSpec)] in
+            guard case .found(let cutoff) = cutoff, cutoff != .end else {
+                return [(partition, .start), (partition, .end)]
+            }
+            return [(partition, .start), (partition, .end), (partition, cutoff)]
         }
         let offsets = try Failure.wrapping { try session.offsetsByPartition(requested) }
-        return places.compactMap { partition, place in
+        return cutoffs.compactMap { partition, cutoff in
             func offset(_ spec: OffsetSpec) -> Offset? { offsets[partition]?[spec] }
             guard let start = offset(.start), let end = offset(.end) else { return nil }
             let wanted: Offset =
-                switch place {
+                switch cutoff {
                 case .offset(let offset): offset
                 // All records are older than the given time.
-                case .found(let place): offset(place).flatMap { $0 == .none ? nil : $0 } ?? end
+                case .found(let cutoff): offset(cutoff).flatMap { $0 == .none ? nil : $0 } ?? end
                 }
             return Deletion(partition: partition, begin: start, newBegin: min(max(wanted, start), end))
         }
     }
 
     /// Deletes the records and returns the exit code. Prints the errors of single partitions.
-    private static func delete(_ deletions: [Deletion], _ session: Session) throws -> Int32 {
+    private static func delete(_ deletions: [Deletion], session: Session) throws -> Int32 {
         let before = deletions.map { ($0.partition, $0.newBegin) }
         let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(before, completion: $1) }
         var code: Int32 = 0

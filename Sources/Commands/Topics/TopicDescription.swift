@@ -9,7 +9,8 @@ import WireProtocol
 struct TopicDescription {
     /// The keys that are always printed, in this order.
     private static let shown = [
-        "cleanup.policy", "retention.ms", "retention.bytes", "segment.bytes", "max.message.bytes", "min.insync.replicas",
+        "cleanup.policy", "retention.ms", "retention.bytes", "segment.bytes", "max.message.bytes",
+        "min.insync.replicas",
         "compression.type", "durability",
     ]
 
@@ -21,7 +22,8 @@ struct TopicDescription {
 
     func text(withHeadings: Bool) -> String {
         let replicas = topic.partitions.first?.replicas.count ?? 0
-        let head = "topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \(replicas)\n"
+        let head =
+            "topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \(replicas)\n"
         var lines = TextTable("", "")
         lines.rows = listed.map { entry in
             let meaning = entry.meaning.map { " (\($0))" } ?? ""
@@ -35,21 +37,23 @@ struct TopicDescription {
     private var listed: [ConfigEntry] {
         let all = settings ?? []
         return TopicDescription.shown.compactMap { name in all.first { $0.name == name } }
-            + own.filter { !TopicDescription.shown.contains($0.name) }
+            + overrides.filter { !TopicDescription.shown.contains($0.name) }
     }
 
-    private var own: [ConfigEntry] { (settings ?? []).filter { $0.source == 1 } }
+    private var overrides: [ConfigEntry] { (settings ?? []).filter { $0.source == 1 } }
 
     private func list(_ nodes: [NodeId]) -> String { nodes.map { "\($0)" }.joined(separator: ",") }
 
     private var partitions: Listing<PartitionInfo> {
         Listing(
-            topic.partitions, .both("PARTITION", "partition") { .int($0.partition) },
-            .both("LEADER", "leader", { .int($0.leader.rawValue) }, cell: { $0.leader == .none ? "none" : "\($0.leader)" }),
-            .both("EPOCH", "leaderEpoch") { .int($0.leaderEpoch.rawValue) },
-            .both("REPLICAS", "replicas", { .nodes($0.replicas) }, cell: { list($0.replicas) }),
-            .both("ISR", "isr", { .nodes($0.inSync) }, cell: { list($0.inSync) }),
-            .both("OFFLINE", "offline") { .nodes($0.offline) })
+            topic.partitions, .both("PARTITION", key: "partition") { .int($0.partition) },
+            .both(
+                "LEADER", key: "leader", value: { .int($0.leader.rawValue) },
+                cell: { $0.leader == .none ? "none" : "\($0.leader)" }),
+            .both("EPOCH", key: "leaderEpoch") { .int($0.leaderEpoch.rawValue) },
+            .both("REPLICAS", key: "replicas", value: { .nodes($0.replicas) }, cell: { list($0.replicas) }),
+            .both("ISR", key: "isr", value: { .nodes($0.inSync) }, cell: { list($0.inSync) }),
+            .both("OFFLINE", key: "offline") { .nodes($0.offline) })
     }
 
     var json: Json {
@@ -58,7 +62,7 @@ struct TopicDescription {
             ("internal", .bool(topic.isInternal)), ("partitions", .array(partitions.objects)),
             ("missingRecords", .array(gaps.map(Json.string))),
             // The values that the topic sets itself, and all effective values.
-            ("configs", settings == nil ? .null : .object(own.map { ($0.name, .optional($0.value)) })),
+            ("configs", settings == nil ? .null : .object(overrides.map { ($0.name, .optional($0.value)) })),
             ("settings", settings.map { .array(ConfigEntry.listing($0).objects) } ?? .null),
         ])
     }

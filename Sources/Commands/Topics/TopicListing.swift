@@ -10,7 +10,9 @@ import WireProtocol
 enum TopicListing {
     static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List topics.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption, OptionSpec("--internal", "List internal topics, too.")],
+        options: [
+            CommandSpec.outputOption, CommandSpec.headersOption, OptionSpec("--internal", "List internal topics, too."),
+        ],
         examples: [("martlet topic list", "list the topics")],
         run: runList)
 
@@ -22,7 +24,7 @@ enum TopicListing {
             """,
         options: [
             CommandSpec.outputOption, CommandSpec.headersOption,
-            OptionSpec("--topic", "-t", value: "TOPIC", "A topic, like the argument. May be repeated."),
+            OptionSpec("--topic", "-t", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
         ],
         examples: [("martlet topic describe logs", "describe a topic")],
         run: runDescribe)
@@ -35,9 +37,9 @@ enum TopicListing {
         if topics.isEmpty { session.printDiagnostic("there are no topics") }
         try Listing(
             topics,
-            .both("NAME", "name") { .string($0.name) }, .json("id") { .string($0.id.description) },
-            .both("PARTITIONS", "partitions") { .int($0.partitions.count) },
-            .both("REPLICAS", "replicationFactor") { .int($0.partitions.first?.replicas.count ?? 0) },
+            .both("NAME", key: "name") { .string($0.name) }, .json("id") { .string($0.id.description) },
+            .both("PARTITIONS", key: "partitions") { .int($0.partitions.count) },
+            .both("REPLICAS", key: "replicationFactor") { .int($0.partitions.first?.replicas.count ?? 0) },
             .json("internal") { .bool($0.isInternal) }
         ).print(arguments)
     }

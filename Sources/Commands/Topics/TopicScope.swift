@@ -49,7 +49,7 @@ struct TopicScope {
             let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
             for number in numbers ?? info.partitions.map(\.partition) {
                 guard info[number] != nil else {
-                    throw Failure("topic '\(topic)' has no partition \(number)", .notFound)
+                    throw Failure("topic '\(topic)' has no partition \(number)", code: .notFound)
                 }
                 found.append(TopicPartition(topic, number))
             }

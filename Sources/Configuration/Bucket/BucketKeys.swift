@@ -1,4 +1,5 @@
-// Broker keys of object storage: those of Kafka, those of Aiven's plug-in for S3, and our own. The columns are described in `KeyTable`.
+// Tiered storage broker settings: Kafka's, those of Aiven's S3 plugin, and Martlet's own. See `KeyTable` for the column
+// format.
 
 let remoteStorageKeys = """
     # Remote storage; remote.log.storage.system.enable switches it on

@@ -1,4 +1,4 @@
-// The settings of a topic whose records are copied to the bucket, and the keys under which a cluster keeps its own state of the bucket.
+// A topic's tiered storage settings, and the internal settings in which the cluster stores its tiered storage state.
 
 package import Basics
 
@@ -10,63 +10,68 @@ package struct TieringConfiguration: Hashable, Sendable {
     package static let rollKey = "martlet.remote.roll.ms"
     package static let ownerKey = "martlet.remote.owner"
     package static let firstProducerKey = "martlet.remote.first.producer.id"
-    /// With an id behind it, a key of the cluster: no topic has the objects of this id any more. Its value is a `Removal`.
+    /// Followed by a storage ID, names a cluster setting that marks that ID's objects as no longer used by any topic.
+    /// The value is a `Removal`.
     package static let removalPrefix = "martlet.remote.deleted."
-    /// With a writer ID behind it, a cluster setting: the objects of that writer belong to this cluster's history.
+    /// Followed by a writer ID, names a cluster setting that marks that writer's objects as part of this cluster's
+    /// history.
     package static let writerPrefix = "martlet.remote.writer."
     package static let trustedWriter = "trusted"
-    /// In `ownerKey`, with the current owner's token behind it: the brokers must replace that token at once.
+    /// An `ownerKey` value prefix, followed by the current owner's token, that tells brokers to replace the token
+    /// immediately.
     package static let takeoverPrefix = "takeover:"
-    /// In `ownerKey`: the cluster was restored for a drill, and only reads the bucket.
+    /// An `ownerKey` value for a cluster that was restored for a recovery drill and only reads the bucket.
     package static let readOnlyOwner = "read-only"
 
     package enum Removal: String, Sendable {
-        /// A restore can take the objects.
+        /// The objects are retained and can be restored.
         case kept
         case purging
     }
 
-    /// Nil if the objects are under the id of the topic.
-    private var otherId: Uuid?
-    package var uploads: Bool
-    /// -1 is no limit.
-    package var localMilliseconds: Int64
-    package var localBytes: Int
+    /// Nil if the objects are stored under the topic ID.
+    private var storageIdOverride: Uuid?
+    package var isUploadEnabled: Bool
+    /// Local retention time; -1 means unlimited.
+    package var localRetentionMilliseconds: Int64
+    package var localRetentionBytes: Int
     package var rollMilliseconds: Int64
-    /// The leader epoch with which a restored topic has begun; 0 for any other.
+    /// The first leader epoch of a restored topic; 0 otherwise.
     package var firstEpoch: Int32
 
     /// Nil unless the topic has `remote.storage.enable=true`. `roll` is the value of `rollKey`.
-    package init?(_ topic: [String: String], _ layers: TopicLayers, roll: @autoclosure () -> String? = nil) {
+    package init?(_ topic: [String: String], layers: TopicLayers, roll: @autoclosure () -> String? = nil) {
         guard TieringConfiguration.isEnabled(topic) else { return nil }
         func limit(_ key: String) -> Int {
-            let local = layers["local." + key].flatMap(wholeNumber) ?? -2
-            return max(-1, local == -2 ? layers[key].flatMap(wholeNumber) ?? -1 : local)
+            let local = layers["local." + key].flatMap(parseInteger) ?? -2
+            return max(-1, local == -2 ? layers[key].flatMap(parseInteger) ?? -1 : local)
         }
-        otherId = topic[TieringConfiguration.idKey].flatMap { Uuid($0) }
-        uploads = !(topic["remote.log.copy.disable"].map(isTrue) ?? false)
-        (localMilliseconds, localBytes) = (Int64(limit("retention.ms")), limit("retention.bytes"))
-        rollMilliseconds = Int64(roll().flatMap(wholeNumber) ?? 3_600_000)
+        storageIdOverride = topic[TieringConfiguration.idKey].flatMap { Uuid($0) }
+        isUploadEnabled = !(topic["remote.log.copy.disable"].map(isTrue) ?? false)
+        localRetentionMilliseconds = Int64(limit("retention.ms"))
+        localRetentionBytes = limit("retention.bytes")
+        rollMilliseconds = Int64(roll().flatMap(parseInteger) ?? 3_600_000)
         firstEpoch = TieringConfiguration.firstEpoch(topic)
     }
 
-    /// The id under which the bucket has the records of the topic with the id `topicId`.
-    package func id(_ topicId: Uuid) -> Uuid { otherId ?? topicId }
+    /// The ID under which the topic's objects are stored in the bucket.
+    package func id(_ topicId: Uuid) -> Uuid { storageIdOverride ?? topicId }
 
     package static func isEnabled(_ topic: [String: String]) -> Bool { topic[enableKey].map(isTrue) ?? false }
 
-    /// Nil for a topic that keeps nothing in the bucket.
-    package static func id(_ topic: [String: String], _ topicId: Uuid) -> Uuid? {
+    /// Returns nil if the topic is not tiered.
+    package static func id(_ topic: [String: String], topicId: Uuid) -> Uuid? {
         isEnabled(topic) ? topic[idKey].flatMap { Uuid($0) } ?? topicId : nil
     }
 
     package static func firstEpoch(_ topic: [String: String]) -> Int32 {
-        Int32(clamping: topic[epochKey].flatMap(wholeNumber) ?? 0)
+        Int32(clamping: topic[epochKey].flatMap(parseInteger) ?? 0)
     }
 
-    /// Whether a key of a topic or of the cluster is state that brokers keep, and no setting that could be copied.
-    package static func isState(_ key: String) -> Bool {
-        [idKey, epochKey, ownerKey, firstProducerKey].contains(key) || key.hasPrefix(removalPrefix) || key.hasPrefix(writerPrefix)
+    /// Whether a topic or cluster setting is broker-managed state, which must not be copied like user configuration.
+    package static func isInternalState(_ key: String) -> Bool {
+        [idKey, epochKey, ownerKey, firstProducerKey].contains(key) || key.hasPrefix(removalPrefix)
+            || key.hasPrefix(writerPrefix)
     }
 
     /// The writer IDs in the cluster's settings, sorted.
@@ -84,20 +89,28 @@ extension NodeConfiguration {
         bool(NodeConfiguration.tieringKey) && isBroker && !(self[NodeConfiguration.bucketKey] ?? "").isEmpty
     }
 
-    /// With `acceptsUnbuilt` a configuration for another kind of store only gets a warning.
-    mutating func checkBucket(_ acceptsUnbuilt: Bool) -> [ConfigurationProblem] {
+    /// Validates the tiered storage settings. With `acceptsUnsupported`, a non-S3 configuration produces only a
+    /// warning.
+    mutating func checkBucket(_ acceptsUnsupported: Bool) -> [ConfigurationProblem] {
         guard bool(NodeConfiguration.tieringKey), isBroker else { return [] }
-        let (key, endpointKey) = (NodeConfiguration.bucketKey, NodeConfiguration.bucketEndpointKey)
+        let key = NodeConfiguration.bucketKey
+        let endpointKey = NodeConfiguration.bucketEndpointKey
         guard hasBucket else {
             let reason = "needs \(key): Martlet keeps records in stores that speak S3, and in no others"
-            guard acceptsUnbuilt else { return [ConfigurationProblem(key: NodeConfiguration.tieringKey, reason: reason)] }
+            guard acceptsUnsupported else {
+                return [ConfigurationProblem(key: NodeConfiguration.tieringKey, reason: reason)]
+            }
             warnings.append("\(NodeConfiguration.tieringKey) \(reason)")
             return []
         }
         var problems: [ConfigurationProblem] = []
-        func check(_ key: String, _ signs: String, expecting expected: String, _ isValid: (String) -> Bool = { _ in true }) {
+        func check(
+            _ key: String, _ allowedSymbols: String, expecting expected: String,
+            _ isValid: (String) -> Bool = { _ in true }
+        ) {
             guard let value = self[key], !value.isEmpty,
-                !isValid(value) || !value.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || signs.contains($0)) })
+                !isValid(value)
+                    || !value.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || allowedSymbols.contains($0)) })
             else { return }
             problems.append(ConfigurationProblem(key: key, reason: "is '\(value.printable)'; expected \(expected)"))
         }

@@ -3,13 +3,13 @@
 package import Basics
 
 extension NodeConfiguration {
-    /// The authorizer that Martlet has, as Kafka's configuration names it.
+    /// The only supported value of `authorizer.class.name`.
     private static let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-    /// Whether access rules are in force.
+    /// Whether ACLs are enforced.
     package var hasAuthorizer: Bool { !trimmed(self["authorizer.class.name"] ?? "").isEmpty }
 
-    /// Who may do everything. Semicolons part the names, since names in certificates have commas.
+    /// Principals that bypass ACLs. Semicolon-separated because certificate names contain commas.
     package var superUsers: [Principal] { superUserTexts.compactMap { Principal($0) } }
 
     private var superUserTexts: [String] {
@@ -31,7 +31,8 @@ extension NodeConfiguration {
             problems.append(
                 ConfigurationProblem(
                     key: "super.users",
-                    reason: "has '\(text)' without a type; expected names like User:alice, with semicolons between them"))
+                    reason: "has '\(text)' without a type; expected names like User:alice, with semicolons between them"
+                ))
         }
         return problems
     }

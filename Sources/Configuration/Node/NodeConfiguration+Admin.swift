@@ -1,4 +1,4 @@
-// The admin listener of a node: metrics and health by HTTP.
+// Settings for the HTTP admin listener, which serves metrics, health checks and the web console.
 
 extension NodeConfiguration {
     package static let adminListenerKey = "martlet.admin.listener"
@@ -6,8 +6,9 @@ extension NodeConfiguration {
     /// Where the node serves metrics and health; nil if it does not.
     package var adminListener: Listener? { self[NodeConfiguration.adminListenerKey].flatMap(Listener.init) }
 
-    /// Whether the configuration or the image sets the admin listener. The node starts without the default one if its port is in use.
-    package var asksForAdminListener: Bool { configured[NodeConfiguration.adminListenerKey] != nil }
+    /// Whether the configuration or the image sets the admin listener. The node starts without the default one if its
+    /// port is in use.
+    package var isAdminListenerConfigured: Bool { configured[NodeConfiguration.adminListenerKey] != nil }
 
     package static let consoleKey = "martlet.console"
 
@@ -26,12 +27,13 @@ extension NodeConfiguration {
 
     package static let consoleListenerKey = "martlet.console.listener"
 
-    /// The Kafka listener through which the console reaches its broker: one that takes passwords, or else one without authentication.
-    /// Nil if there is none, or if `martlet.console.listener` names an unsuitable one.
+    /// The Kafka listener through which the console reaches its broker: one that takes passwords, or else one without
+    /// authentication. Nil if there is none, or if `martlet.console.listener` names an unsuitable one.
     package var consoleListener: Listener? {
         // The inter-broker listener comes first: its addresses work from inside the cluster.
         var candidates =
-            brokerListeners.filter { $0.name == interBrokerListener } + brokerListeners.filter { $0.name != interBrokerListener }
+            brokerListeners.filter { $0.name == interBrokerListener }
+            + brokerListeners.filter { $0.name != interBrokerListener }
         if let name = self[NodeConfiguration.consoleListenerKey]?.uppercased(), !name.isEmpty {
             candidates.removeAll { $0.name != name }
         }
@@ -40,15 +42,17 @@ extension NodeConfiguration {
                 && mechanisms(of: listener.name).contains { $0 == "PLAIN" || $0.hasPrefix("SCRAM-") }
         }
         return withPasswords
-            ?? candidates.first { !saslListeners.contains($0.name) && clientCertificates(for: $0.name) != "required" }
+            ?? candidates.first { !saslListeners.contains($0.name) && sslClientAuth(for: $0.name) != "required" }
     }
 
     func checkHttpListeners() -> [ConfigurationProblem] {
-        [(NodeConfiguration.adminListenerKey, 9644), (NodeConfiguration.managementListenerKey, 15672)].compactMap { key, port in
+        [(NodeConfiguration.adminListenerKey, 9644), (NodeConfiguration.managementListenerKey, 15672)].compactMap {
+            key, port in
             guard let text = self[key], !text.isEmpty, Listener(text)?.name != "HTTP" else { return nil }
             return ConfigurationProblem(
                 key: key,
-                reason: "'\(text)' is not http://HOST:PORT, such as http://127.0.0.1:\(port); an empty value turns the listener off"
+                reason:
+                    "'\(text)' is not http://HOST:PORT, such as http://127.0.0.1:\(port); an empty value turns the listener off"
             )
         }
     }

@@ -1,4 +1,4 @@
-// The listeners of a node for AMQP 0-9-1. They have a key of their own, since clients of Kafka learn those of `listeners`.
+// AMQP 0-9-1 listener settings. They are separate from `listeners`, whose entries are advertised to Kafka clients.
 
 extension NodeConfiguration {
     static let amqpListenersKey = "martlet.amqp.listeners"
@@ -6,11 +6,13 @@ extension NodeConfiguration {
     /// The name of the listeners with TLS.
     static let secureAmqpName = "AMQPS"
 
-    /// A controller that is no broker has none.
-    package var amqpListeners: [Listener] { isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : [] }
+    /// Empty on a controller-only node.
+    package var amqpListeners: [Listener] {
+        isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : []
+    }
 
-    /// Whether somebody has asked for them. Else the node starts without one whose port is taken.
-    package var needsAmqpListeners: Bool { isAskedFor(NodeConfiguration.amqpListenersKey) }
+    /// Whether AMQP listeners were configured explicitly. Otherwise the node skips a listener whose port is in use.
+    package var needsAmqpListeners: Bool { isExplicitlySet(NodeConfiguration.amqpListenersKey) }
 
     package static let managementListenerKey = "martlet.management.listener"
 
@@ -20,18 +22,20 @@ extension NodeConfiguration {
         return self[NodeConfiguration.managementListenerKey].flatMap(Listener.init)
     }
 
-    package var needsManagementListener: Bool { isAskedFor(NodeConfiguration.managementListenerKey) }
+    package var needsManagementListener: Bool { isExplicitlySet(NodeConfiguration.managementListenerKey) }
 
     /// Images built from an earlier Dockerfile pass their defaults as variables, whether or not the user wants AMQP.
-    private func isAskedFor(_ key: String) -> Bool {
+    private func isExplicitlySet(_ key: String) -> Bool {
         let isImageDefault =
-            origin(of: key) == .environment && ImageDefaults.settings.contains { $0.key == key && $0.value == self[key] }
+            origin(of: key) == .environment
+            && ImageDefaults.settings.contains { $0.key == key && $0.value == self[key] }
         return origin(of: key) != .defaultValue && !isImageDefault
     }
 
     /// Whether clients of the listener need SASL credentials or a certificate.
     package func requiresAuthentication(_ listener: String) -> Bool {
-        saslListeners.contains(listener) || encryptedListeners.contains(listener) && clientCertificates(for: listener) == "required"
+        saslListeners.contains(listener)
+            || encryptedListeners.contains(listener) && sslClientAuth(for: listener) == "required"
     }
 
     /// Whether the node has an authorizer, or any client listener that requires authentication.

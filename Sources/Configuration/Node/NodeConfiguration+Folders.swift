@@ -5,35 +5,40 @@ extension NodeConfiguration {
     package var logDirectories: [String] {
         let several = list("log.dirs")
         if !several.isEmpty { return several }
-        let usual = list("log.dir")
-        return usual.isEmpty ? [""] : usual
+        let fallback = list("log.dir")
+        return fallback.isEmpty ? [""] : fallback
     }
 
     /// Returns the problem of a value of `cordoned.log.dirs`, or nil.
-    package func cordonedFoldersError(_ paths: [String]) -> String? {
+    package func cordonedDirectoriesError(_ paths: [String]) -> String? {
         guard paths != ["*"], let unknown = paths.first(where: { !logDirectories.contains($0) }) else { return nil }
         return "'\(unknown)' is not in log.dirs; use * alone for all log directories"
     }
 
     /// Returns the problems of the log directories.
-    mutating func checkFolders(_ isFormatted: (String) -> Bool) -> [ConfigurationProblem] {
+    mutating func checkDirectories(_ isFormatted: (String) -> Bool) -> [ConfigurationProblem] {
         let key = list("log.dirs").isEmpty && configured["log.dirs"] == nil ? "log.dir" : "log.dirs"
-        guard !list(key).isEmpty else { return [ConfigurationProblem(key: key, reason: "needs at least one log directory")] }
-        var problems: [ConfigurationProblem] = []
-        let folders = logDirectories
-        for (index, folder) in folders.enumerated() where folders[..<index].contains(where: { isSame($0, folder) }) {
-            problems.append(ConfigurationProblem(key: key, reason: "contains the directory '\(folder)' twice"))
+        guard !list(key).isEmpty else {
+            return [ConfigurationProblem(key: key, reason: "needs at least one log directory")]
         }
-        for (key, folder) in folders.map({ (key, $0) }) + list("metadata.log.dir").map({ ("metadata.log.dir", $0) }) {
-            guard let mistake = TypingMistake.error(forFolder: folder) else { continue }
-            let reason = "'\(folder)' would be the exact name of the directory; \(mistake)"
-            if isFormatted(folder) {
+        var problems: [ConfigurationProblem] = []
+        let directories = logDirectories
+        for (index, directory) in directories.enumerated()
+        where directories[..<index].contains(where: { isSame($0, directory) }) {
+            problems.append(ConfigurationProblem(key: key, reason: "contains the directory '\(directory)' twice"))
+        }
+        for (key, directory) in directories.map({ (key, $0) })
+            + list("metadata.log.dir").map({ ("metadata.log.dir", $0) })
+        {
+            guard let mistake = TypingMistake.error(forDirectory: directory) else { continue }
+            let reason = "'\(directory)' would be the exact name of the directory; \(mistake)"
+            if isFormatted(directory) {
                 warnings.append("\(key): \(reason)")
             } else {
                 problems.append(ConfigurationProblem(key: key, reason: reason))
             }
         }
-        if let error = cordonedFoldersError(list("cordoned.log.dirs")) {
+        if let error = cordonedDirectoriesError(list("cordoned.log.dirs")) {
             problems.append(ConfigurationProblem(key: "cordoned.log.dirs", reason: error))
         }
         return problems
@@ -45,7 +50,7 @@ extension NodeConfiguration {
     }
 
     /// Removes slashes at the end of a path and double slashes.
-    static func plainPath(_ path: String) -> String {
+    static func normalizedPath(_ path: String) -> String {
         guard !path.contains("://") else { return path }
         let names = path.split(separator: "/").joined(separator: "/")
         return path.hasPrefix("/") ? "/" + names : names

@@ -16,8 +16,8 @@ extension NodeConfiguration {
     /// `security.inter.broker.protocol`.
     package var interBrokerListener: String {
         if let name = self["inter.broker.listener.name"] { return name.uppercased() }
-        let spoken = self["security.inter.broker.protocol"]
-        return (brokerListeners.first { $0.protocolName == spoken } ?? brokerListeners.first)?.name ?? ""
+        let securityProtocol = self["security.inter.broker.protocol"]
+        return (brokerListeners.first { $0.protocolName == securityProtocol } ?? brokerListeners.first)?.name ?? ""
     }
 
     /// The address of the node's controller: an advertised listener, or a listener.
@@ -28,7 +28,8 @@ extension NodeConfiguration {
         controllerListenerNames.compactMap { name in (advertised + listeners).first { $0.name == name } }
     }
 
-    /// Whether an IPv4 listener has the same port, so that a listener on `[::]` must not accept IPv4 connections (KIP-797).
+    /// Whether an IPv4 listener has the same port, so that a listener on `[::]` must not accept IPv4 connections
+    /// (KIP-797).
     package func sharesPortWithIPv4(_ listener: Listener) -> Bool {
         listener.isIPv6 && listener.port != 0 && listeners.contains { $0.isIPv4 && $0.port == listener.port }
     }
@@ -39,26 +40,30 @@ extension NodeConfiguration {
         controllerListenerNames = list("controller.listener.names").map { $0.uppercased() }
         let protocols = protocolMap(&problems)
         if problems.isEmpty { problems += controllerProtocolProblems(protocols) }
-        listeners = parse("listeners", protocols, &problems)
-        advertised = configured["advertised.listeners"] == nil ? [] : parse("advertised.listeners", protocols, &problems)
+        listeners = parse("listeners", protocols: protocols, problems: &problems)
+        advertised =
+            configured["advertised.listeners"] == nil
+            ? [] : parse("advertised.listeners", protocols: protocols, problems: &problems)
         guard problems.isEmpty else { return problems }
-        for listener in advertised where listener.isEverywhere {
+        for listener in advertised where listener.isWildcard {
             problems.append(
                 ConfigurationProblem(
                     key: "advertised.listeners",
                     reason: "\(listener.name) needs a host name or address to which clients can connect"))
         }
-        problems += repeatedListeners()
-        if isBroker, advertised.isEmpty, let open = brokerListeners.first(where: \.isEverywhere) {
+        problems += duplicateListenerProblems()
+        if isBroker, advertised.isEmpty, let open = brokerListeners.first(where: \.isWildcard) {
             warnings.append(
-                "clients get the address localhost for \(open.name); set advertised.listeners for clients on other machines")
+                "clients get the address localhost for \(open.name); set advertised.listeners for clients on other machines"
+            )
         }
         let known = brokerListeners.map(\.name)
         if isBroker, let name = self["inter.broker.listener.name"], !known.contains(interBrokerListener) {
             problems.append(
                 ConfigurationProblem(
                     key: "inter.broker.listener.name",
-                    reason: "'\(name)' is not a listener of this broker; expected one of \(known.joined(separator: ", "))"))
+                    reason:
+                        "'\(name)' is not a listener of this broker; expected one of \(known.joined(separator: ", "))"))
         }
         if let problem = interBrokerProtocolProblem() { problems.append(problem) }
         problems += misnamedListenerKeys(protocols)
@@ -68,7 +73,9 @@ extension NodeConfiguration {
         if amqpListeners.contains(where: { $0.name == secureAmqp }) { encryptedListeners.append(secureAmqp) }
         saslListeners = used.filter { protocols[$0]?.hasPrefix("SASL") ?? false }
         if let wanted = configured["ssl.client.auth"], wanted.value != "none",
-            let listener = saslListeners.first(where: { encryptedListeners.contains($0) && clientCertificates(for: $0) == nil })
+            let listener = saslListeners.first(where: {
+                encryptedListeners.contains($0) && sslClientAuth(for: $0) == nil
+            })
         {
             warnings.append(
                 "ssl.client.auth has no effect on \(listener), where clients log in; set"
@@ -81,17 +88,18 @@ extension NodeConfiguration {
         return problems
     }
 
-    /// Whether a client without a login may do everything.
-    private var trustsEverybody: Bool {
+    /// Whether unauthenticated clients have full access.
+    private var allowsAnonymousAccess: Bool {
         !hasAuthorizer || bool("allow.everyone.if.no.acl.found") || superUsers.contains(.anonymous)
     }
 
-    /// Returns a warning if clients on other machines need no login and may do everything; else nil.
+    /// A warning if remote clients have full access without authentication.
     private var openListenersWarning: String? {
-        guard trustsEverybody else { return nil }
+        guard allowsAnonymousAccess else { return nil }
         let open = listeners.filter { listener in
-            let asks = saslListeners.contains(listener.name) || clientCertificates(for: listener.name) == "required"
-            return !listener.isLocal && !asks
+            let isAuthenticated =
+                saslListeners.contains(listener.name) || sslClientAuth(for: listener.name) == "required"
+            return !listener.isLocal && !isAuthenticated
         }
         guard !open.isEmpty else { return nil }
         let names = open.map { "\($0.name)://\($0.host):\($0.port)" }.joined(separator: ", ")
@@ -100,7 +108,7 @@ extension NodeConfiguration {
     }
 
     /// Finds duplicate names and ports. An IPv4 and an IPv6 listener may have the same port (KIP-797).
-    private func repeatedListeners() -> [ConfigurationProblem] {
+    private func duplicateListenerProblems() -> [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
         for (index, listener) in listeners.enumerated() {
             let before = listeners[..<index]
@@ -114,13 +122,15 @@ extension NodeConfiguration {
                 problems.append(
                     ConfigurationProblem(
                         key: "listeners",
-                        reason: "contains port \(listener.port) twice; only an IPv4 and an IPv6 address may share a port"))
+                        reason:
+                            "contains port \(listener.port) twice; only an IPv4 and an IPv6 address may share a port"))
             }
         }
         return problems
     }
 
-    private func parse(_ key: String, _ protocols: [String: String], _ problems: inout [ConfigurationProblem]) -> [Listener] {
+    private func parse(_ key: String, protocols: [String: String], problems: inout [ConfigurationProblem]) -> [Listener]
+    {
         var parsed: [Listener] = []
         for text in list(key) {
             guard let listener = Listener(text) else {
@@ -128,7 +138,7 @@ extension NodeConfiguration {
                 continue
             }
             guard let protocolName = protocols[listener.name] else {
-                // Those of controllers were reported before.
+                // Controller listeners have already been reported.
                 if controllerListenerNames.contains(listener.name) { continue }
                 problems.append(
                     ConfigurationProblem(
@@ -137,7 +147,8 @@ extension NodeConfiguration {
                             + " add \(listener.name):PLAINTEXT"))
                 continue
             }
-            parsed.append(Listener(name: listener.name, host: listener.host, port: listener.port, protocolName: protocolName))
+            parsed.append(
+                Listener(name: listener.name, host: listener.host, port: listener.port, protocolName: protocolName))
         }
         return parsed
     }
@@ -160,7 +171,8 @@ package struct Listener: Hashable, Sendable {
     /// Parses a listener without its protocol. Returns nil if the text is invalid.
     init?(_ text: String) {
         let text = text.hasSuffix("/") && !text.hasSuffix("://") ? String(text.dropLast()) : text
-        guard TypingMistake(in: text) == nil, let scheme = text.firstRange(of: "://"), let colon = text.lastIndex(of: ":"),
+        guard TypingMistake(in: text) == nil, let scheme = text.firstRange(of: "://"),
+            let colon = text.lastIndex(of: ":"),
             colon >= scheme.upperBound, let port = UInt16(trimmed(text[text.index(after: colon)...]))
         else { return nil }
         var host = trimmed(text[scheme.upperBound..<colon])
@@ -172,16 +184,19 @@ package struct Listener: Hashable, Sendable {
     fileprivate static func validationError(for text: String) -> String {
         let expected = "'\(text)' is not NAME://HOST:PORT"
         if let mistake = TypingMistake(in: text) {
-            return "\(expected) (\(mistake.cause))" + (mistake.meant.map { "; write \(TypingMistake.corrected($0))" } ?? "")
+            return "\(expected) (\(mistake.cause))"
+                + (mistake.intended.map { "; write \(TypingMistake.corrected($0))" } ?? "")
         }
-        if !text.contains("://"), Listener("PLAINTEXT://" + text) != nil { return "\(expected); write PLAINTEXT://\(text)" }
+        if !text.contains("://"), Listener("PLAINTEXT://" + text) != nil {
+            return "\(expected); write PLAINTEXT://\(text)"
+        }
         return expected + ", such as PLAINTEXT://:9092"
     }
 
-    /// Whether the listener accepts connections on all addresses. Such an address is useless for clients.
-    package var isEverywhere: Bool { ["", "0.0.0.0", "::"].contains(host) }
+    /// Whether the listener binds to a wildcard address, which cannot be advertised to clients.
+    package var isWildcard: Bool { ["", "0.0.0.0", "::"].contains(host) }
 
-    /// Whether only programs on the same machine reach it.
+    /// Whether the listener binds to a loopback address.
     package var isLocal: Bool { ["localhost", "::1"].contains(host) || host.hasPrefix("127.") }
 
     fileprivate var isIPv6: Bool { host.contains(":") }

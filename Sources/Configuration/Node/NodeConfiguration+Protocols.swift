@@ -1,5 +1,5 @@
-// The security protocol of each listener, by its name. No listener gets one by accident: where the configuration does not say it, the node
-// does not start.
+// Maps listener names to security protocols. A missing mapping fails startup, so that no listener is accidentally left
+// insecure.
 
 extension NodeConfiguration {
     private static let protocolNames = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
@@ -14,12 +14,13 @@ extension NodeConfiguration {
                 let known = NodeConfiguration.protocolNames.joined(separator: ", ")
                 problems.append(
                     ConfigurationProblem(
-                        key: NodeConfiguration.mapKey, reason: "'\(entry)' must be NAME:PROTOCOL with a protocol of \(known)"))
+                        key: NodeConfiguration.mapKey,
+                        reason: "'\(entry)' must be NAME:PROTOCOL with a protocol of \(known)"))
                 continue
             }
             map[parts[0]] = parts[1]
         }
-        // As in Kafka, controllers have PLAINTEXT by default only where no name of a listener asks for security.
+        // As in Kafka, controller listeners default to PLAINTEXT only if no listener is named after a secure protocol.
         let names = controllerListenerNames + list("listeners").map { trimmed($0.prefix { $0 != ":" }).uppercased() }
         let isPlain = names.allSatisfy { $0 == "PLAINTEXT" || !NodeConfiguration.protocolNames.contains($0) }
         if configured[NodeConfiguration.mapKey] == nil, isPlain {
@@ -28,7 +29,7 @@ extension NodeConfiguration {
         return map
     }
 
-    /// Finds listeners of controllers without a protocol: their port would be open to everybody.
+    /// Reports controller listeners with no security protocol, which would otherwise be open to anyone.
     func controllerProtocolProblems(_ protocols: [String: String]) -> [ConfigurationProblem] {
         controllerListenerNames.filter { protocols[$0] == nil }.map { name in
             ConfigurationProblem(
@@ -39,7 +40,7 @@ extension NodeConfiguration {
         }
     }
 
-    /// Finds a protocol among brokers that is asked for, and that their connections would not have.
+    /// Reports a `security.inter.broker.protocol` that the inter-broker listener does not use.
     func interBrokerProtocolProblem() -> ConfigurationProblem? {
         let key = "security.inter.broker.protocol"
         guard isBroker, let wanted = configured[key]?.value, wanted != "PLAINTEXT",

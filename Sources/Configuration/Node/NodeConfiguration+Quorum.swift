@@ -11,7 +11,8 @@ extension NodeConfiguration {
     package var isBroker: Bool { roles.contains("broker") }
     package var isController: Bool { roles.contains("controller") }
 
-    /// The voters of a static quorum (`controller.quorum.voters`). Empty for a dynamic quorum, whose log contains the voters.
+    /// The voters of a static quorum (`controller.quorum.voters`). Empty for a dynamic quorum, whose log contains the
+    /// voters.
     package var configuredVoters: [QuorumAddress] { (try? quorumAddresses("controller.quorum.voters")) ?? [] }
 
     /// The controllers of `controller.quorum.bootstrap.servers` except the node's own.
@@ -39,11 +40,13 @@ extension NodeConfiguration {
             let id = at.flatMap { Int32(trimmed(text[..<$0])) }
             let rest = at.map { text[text.index(after: $0)...] } ?? text[...]
             guard at == nil || id != nil, let colon = rest.lastIndex(of: ":"), colon > rest.startIndex,
-                let port = UInt16(rest[rest.index(after: colon)...]), TypingMistake(in: text) == nil, !rest.contains("/")
+                let port = UInt16(rest[rest.index(after: colon)...]), TypingMistake(in: text) == nil,
+                !rest.contains("/")
             else {
                 let form = key == "controller.quorum.voters" ? "ID@HOST:PORT" : "HOST:PORT"
                 let cause = TypingMistake(in: text).map { " (\($0.cause))" } ?? ""
-                throw ConfigurationProblem(key: key, reason: "'\(text)' must be the address of a controller, \(form)\(cause)")
+                throw ConfigurationProblem(
+                    key: key, reason: "'\(text)' must be the address of a controller, \(form)\(cause)")
             }
             var host = trimmed(rest[..<colon])
             if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
@@ -63,15 +66,18 @@ extension NodeConfiguration {
         }
         if !isBroker, configured["listeners"] != nil, let other = brokerListeners.first {
             report(
-                "listeners", "contains \(other.name), which is not in controller.listener.names, but this node is not a broker",
+                "listeners",
+                "contains \(other.name), which is not in controller.listener.names, but this node is not a broker",
                 if: true)
         }
         report("listeners", "has no listener for clients", if: isBroker && brokerListeners.isEmpty)
-        let (votersKey, serversKey) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
+        let votersKey = "controller.quorum.voters"
+        let serversKey = "controller.quorum.bootstrap.servers"
         let voters: [QuorumAddress]
         let servers: [QuorumAddress]
         do throws(ConfigurationProblem) {
-            (voters, servers) = (try quorumAddresses(votersKey), try quorumAddresses(serversKey))
+            voters = try quorumAddresses(votersKey)
+            servers = try quorumAddresses(serversKey)
         } catch {
             return problems + [error]
         }
@@ -81,7 +87,8 @@ extension NodeConfiguration {
         }
         let isNamed = voters.contains { $0.id == nodeId }
         report(
-            votersKey, "must contain this controller, whose node.id is \(nodeId)", if: isController && !voters.isEmpty && !isNamed)
+            votersKey, "must contain this controller, whose node.id is \(nodeId)",
+            if: isController && !voters.isEmpty && !isNamed)
         report(votersKey, "contains this node, which is not a controller", if: !isController && isNamed)
         report(
             serversKey, "a broker without the role controller needs the address of a controller",

@@ -1,40 +1,43 @@
-// The effective configuration of a node: all keys with their values and origins.
+// A node's validated static configuration: each setting's value and origin.
 
 import Basics
 
-/// The configuration of a node. Keys of the table without a value have their default.
+/// Unset settings take their default from `KeyTable`.
 package struct NodeConfiguration: Sendable {
     package private(set) var configured: [String: ConfiguredValue] = [:]
-    /// Warnings for the log at start: keys without an effect, and values that are probably mistakes.
+    /// Warnings to log at startup: settings with no effect and likely mistakes.
     package internal(set) var warnings: [String] = []
     package internal(set) var listeners: [Listener] = []
     package internal(set) var advertised: [Listener] = []
     package internal(set) var controllerListenerNames: [String] = []
-    /// The names of the listeners with TLS, those of other nodes' controllers among them.
+    /// The names of TLS listeners, including controller listeners on other nodes.
     package internal(set) var encryptedListeners: [String] = []
-    /// The names of the listeners at which one logs in, those of other nodes' controllers among them.
+    /// The names of SASL listeners, including controller listeners on other nodes.
     package internal(set) var saslListeners: [String] = []
-    /// The logins of a file in the form of Java; nil if no listener needs one.
+    /// Nil if no JAAS file is configured or no listener uses SASL.
     private(set) var jaasFile: JaasFile?
-    /// What would end a start, and does not matter to a command that only needs the log directories.
+    /// Errors that prevent startup but do not affect commands that need only the log directories.
     package private(set) var startProblems: [ConfigurationProblem] = []
-    /// Keys that neither Kafka nor Martlet has. They may belong to a plug-in or to another program.
+    /// Settings unknown to both Kafka and Martlet. They may belong to a plugin or another program.
     package private(set) var unknownKeys: [String] = []
     /// The default of `listeners`: only localhost, or all addresses if the node has a configuration, as in Kafka.
     private var defaultListeners = KeyTable.broker["listeners"]?.defaultValue
 
-    /// Checks `values`. The origin with the highest precedence counts, and within an origin the last value. Throws all problems.
+    /// Validates `values` and throws all errors together. The highest-precedence origin wins; within an origin, the
+    /// last value wins.
     ///
-    /// - Parameter acceptsUnbuilt: only warns of unsupported keys that affect security or durability.
-    /// - Parameter refusesUnknown: throws for every unknown key, and not only for those that are similar to a known one.
-    /// - Parameter isForStart: throws if nobody could log in. Otherwise `startProblems` has that.
-    /// - Parameter isFormatted: returns whether a directory contains the data of a node. For other directories, a probable
-    /// mistake in the name is an error.
-    /// - Parameter readLogins: reads the file at a path in the form of Java (JAAS).
+    /// - Parameter acceptsUnsupported: Warn instead of failing on unsupported security or durability settings.
+    /// - Parameter refusesUnknown: Fail on every unknown setting, not only on likely misspellings.
+    /// - Parameter isForStart: Throw authentication and authorizer errors instead of only recording them in
+    ///   `startProblems`.
+    /// - Parameter isFormatted: Returns whether a directory contains node data. If not, a likely typo in its name is an
+    ///   error.
+    /// - Parameter readJaasFile: Reads the JAAS file at a path.
     package init(
-        _ values: [ConfiguredValue], acceptsUnbuilt: Bool = false, refusesUnknown: Bool = false, isForStart: Bool = true,
+        _ values: [ConfiguredValue], acceptsUnsupported: Bool = false, refusesUnknown: Bool = false,
+        isForStart: Bool = true,
         isFormatted: (String) -> Bool = { _ in false },
-        readLogins: (String) -> JaasFile = { _ in JaasFile(problem: "it was not read") }
+        readJaasFile: (String) -> JaasFile = { _ in JaasFile(problem: "it was not read") }
     ) throws(InvalidConfiguration) {
         var problems: [ConfigurationProblem] = []
         let values = values.map(NodeConfiguration.cleaned)
@@ -42,46 +45,50 @@ package struct NodeConfiguration: Sendable {
             let new = values.last(where: { $0.key == "node.id" && $0.origin == old.origin }), new.value != old.value
         {
             problems.append(
-                ConfigurationProblem(key: old.key, reason: "is \(old.value), and node.id is \(new.value)", source: old.source))
+                ConfigurationProblem(
+                    key: old.key, reason: "is \(old.value), and node.id is \(new.value)", source: old.source))
         }
         for value in values { apply(value) }
         var checked: Set<String> = []
         for value in values where configured[NodeConfiguration.name(of: value)] == value {
             guard checked.insert(value.key).inserted else { continue }
-            if let problem = check(value, acceptsUnbuilt) { problems.append(problem) }
+            if let problem = check(value, acceptsUnsupported: acceptsUnsupported) { problems.append(problem) }
         }
         problems += reportUnknownKeys(refusesUnknown)
         deriveListeners()
-        problems += checkFolders(isFormatted)
+        problems += checkDirectories(isFormatted)
         // Formatted directories keep their cluster id.
         if configured["cluster.id"]?.source == clusterIdVariable, logDirectories.contains(where: isFormatted) {
             configured["cluster.id"] = nil
         }
         // An invalid value could cause misleading problems with other values.
-        let isSound = { (keys: [String]) in !problems.contains { keys.contains($0.key) } }
-        if isSound(NodeConfiguration.listenerKeys) {
+        let areValid = { (keys: [String]) in !problems.contains { keys.contains($0.key) } }
+        if areValid(NodeConfiguration.listenerKeys) {
             problems += readListeners()
-            if isSound(NodeConfiguration.listenerKeys + NodeConfiguration.quorumKeys) {
+            if areValid(NodeConfiguration.listenerKeys + NodeConfiguration.quorumKeys) {
                 problems += checkRoles()
-                if !saslListeners.isEmpty { jaasFile = self[JaasFile.key].map(readLogins) }
-                if problems.isEmpty { startProblems = (loginProblems() + accessProblems()).map(located) }
+                if !saslListeners.isEmpty { jaasFile = self[JaasFile.key].map(readJaasFile) }
+                if problems.isEmpty { startProblems = (authenticationProblems() + accessProblems()).map(withSource) }
                 if isForStart { problems += startProblems }
             }
         }
         problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self)
-        problems += checkBucket(acceptsUnbuilt)
+        problems += checkBucket(acceptsUnsupported)
         if !problems.contains(where: { $0.key.hasPrefix("group.") }), let problem = problem(withTimesOf: [:]) {
             problems.append(problem)
         }
-        guard problems.isEmpty else { throw InvalidConfiguration(problems.map(located)) }
+        guard problems.isEmpty else { throw InvalidConfiguration(problems.map(withSource)) }
     }
 
     private static let listenerKeys = [
-        "listeners", "advertised.listeners", "listener.security.protocol.map", "controller.listener.names", "process.roles",
+        "listeners", "advertised.listeners", "listener.security.protocol.map", "controller.listener.names",
+        "process.roles",
         "inter.broker.listener.name",
     ]
-    private static let quorumKeys = ["node.id", "broker.id", "controller.quorum.voters", "controller.quorum.bootstrap.servers"]
-    private static let folderKeys = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"]
+    private static let quorumKeys = [
+        "node.id", "broker.id", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
+    ]
+    private static let directoryKeys = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"]
 
     private static func name(of value: ConfiguredValue) -> String { value.key == "broker.id" ? "node.id" : value.key }
 
@@ -90,8 +97,8 @@ package struct NodeConfiguration: Sendable {
         var cleaned = given
         cleaned.key = trimmed(given.key)
         cleaned.value = trimmed(given.value)
-        if folderKeys.contains(cleaned.key) {
-            cleaned.value = splitList(cleaned.value).map(plainPath).joined(separator: ",")
+        if directoryKeys.contains(cleaned.key) {
+            cleaned.value = splitList(cleaned.value).map(normalizedPath).joined(separator: ",")
         }
         return cleaned
     }
@@ -102,9 +109,11 @@ package struct NodeConfiguration: Sendable {
             // A cluster id in the node's configuration overrides the variable CLUSTER_ID.
             if before.origin > value.origin || value.source == clusterIdVariable { return }
             if before.origin == .file, value.origin == .file, before.value != value.value {
-                warnings.append("the file contains \(value.key) twice; \(value.source) counts, and \(before.source) is ignored")
+                warnings.append(
+                    "the file contains \(value.key) twice; \(value.source) counts, and \(before.source) is ignored")
             }
-            if before.origin == .file, value.origin == .environment, NodeConfiguration.widensAccess(value, over: before) {
+            if before.origin == .file, value.origin == .environment, NodeConfiguration.widensAccess(value, over: before)
+            {
                 warnings.append(
                     "\(value.source) sets \(key)=\(value.value), overriding '\(before.value)' in \(before.source); unset the variable to"
                         + " use the file's value")
@@ -120,14 +129,15 @@ package struct NodeConfiguration: Sendable {
         return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(former.value))
     }
 
-    private func located(_ problem: ConfigurationProblem) -> ConfigurationProblem {
+    private func withSource(_ problem: ConfigurationProblem) -> ConfigurationProblem {
         guard problem.source.isEmpty else { return problem }
-        return ConfigurationProblem(key: problem.key, reason: problem.reason, source: configured[problem.key]?.source ?? "")
+        return ConfigurationProblem(
+            key: problem.key, reason: problem.reason, source: configured[problem.key]?.source ?? "")
     }
 
     // MARK: Single values
 
-    private mutating func check(_ value: ConfiguredValue, _ acceptsUnbuilt: Bool) -> ConfigurationProblem? {
+    private mutating func check(_ value: ConfiguredValue, acceptsUnsupported: Bool) -> ConfigurationProblem? {
         func problem(_ reason: String) -> ConfigurationProblem {
             ConfigurationProblem(key: value.key, reason: reason, source: value.source)
         }
@@ -138,21 +148,21 @@ package struct NodeConfiguration: Sendable {
                 return nil
             }
             if let advice = ListenerKey.advice(on: value.key) { return problem(advice) }
-            if NodeConfiguration.unbuiltFamilies.contains(where: value.key.hasPrefix) {
+            if NodeConfiguration.unsupportedPrefixes.contains(where: value.key.hasPrefix) {
                 if let similar = KeyTable.broker.suggestion(for: value.key) {
                     return problem("is an unknown key; did you mean \(similar)?")
                 }
-                return unsupportedError(for: value, acceptsUnbuilt).map(problem)
+                return unsupportedError(for: value, acceptsUnsupported: acceptsUnsupported).map(problem)
             }
             // Ignoring it would upload plain text to a bucket that the operator believes to be encrypted.
             if value.key == "rsm.config.encryption.enabled", value.value.lowercased() != "false" {
-                return unsupportedError(for: value, acceptsUnbuilt).map(problem)
+                return unsupportedError(for: value, acceptsUnsupported: acceptsUnsupported).map(problem)
             }
-            if NodeConfiguration.tuningFamilies.contains(where: value.key.hasPrefix) {
+            if NodeConfiguration.remoteStoragePrefixes.contains(where: value.key.hasPrefix) {
                 warnings.append("\(value.key) has no effect: Martlet does not support it")
                 return nil
             }
-            // Users also write the key of a topic, where that of the broker has another name.
+            // Also catch topic setting names whose broker equivalent is named differently.
             if let similar = KeyTable.broker.suggestion(for: value.key) ?? topicSynonyms[value.key]?.first {
                 return problem("is an unknown key; did you mean \(similar)?")
             }
@@ -163,11 +173,12 @@ package struct NodeConfiguration: Sendable {
         switch key.support {
         case .later where value.value != key.defaultValue:
             warnings.append("\(value.key) has no effect: Martlet does not support it")
-        case .refused where value.value != key.defaultValue: return unsupportedError(for: value, acceptsUnbuilt).map(problem)
+        case .refused where value.value != key.defaultValue:
+            return unsupportedError(for: value, acceptsUnsupported: acceptsUnsupported).map(problem)
         default: break
         }
         let isText = key.kind == .string || key.kind == .list
-        if isText, !NodeConfiguration.folderKeys.contains(key.name), let mistake = TypingMistake(in: value.value) {
+        if isText, !NodeConfiguration.directoryKeys.contains(key.name), let mistake = TypingMistake(in: value.value) {
             // The value may belong to another program, where it is valid.
             warnings.append("\(key.name) has exactly the value '\(value.value)': \(mistake.cause)")
         }
@@ -184,8 +195,8 @@ package struct NodeConfiguration: Sendable {
     }
 
     /// Returns nil and adds a warning if the value may be ignored.
-    private mutating func unsupportedError(for value: ConfiguredValue, _ acceptsUnbuilt: Bool) -> String? {
-        guard acceptsUnbuilt else {
+    private mutating func unsupportedError(for value: ConfiguredValue, acceptsUnsupported: Bool) -> String? {
+        guard acceptsUnsupported else {
             return
                 "is not supported, and ignoring it could weaken security or durability; --accept-unbuilt starts without it"
         }
@@ -193,10 +204,10 @@ package struct NodeConfiguration: Sendable {
         return nil
     }
 
-    /// Prefixes of unsupported keys with a variable part.
-    static let unbuiltFamilies = ["listener.name.", "sasl.", "ssl."]
-    /// Prefixes of the keys of plug-ins for remote storage.
-    static let tuningFamilies = ["remote.log.", "rlmm.config.", "rsm.config."]
+    /// Prefixes of unsupported settings with variable names.
+    static let unsupportedPrefixes = ["listener.name.", "sasl.", "ssl."]
+    /// Prefixes of remote storage plugin settings.
+    static let remoteStoragePrefixes = ["remote.log.", "rlmm.config.", "rsm.config."]
 
     // MARK: Values
 
@@ -208,28 +219,31 @@ package struct NodeConfiguration: Sendable {
 
     package func origin(of key: String) -> ConfigurationOrigin { configured[key]?.origin ?? .defaultValue }
 
-    package func int(_ key: String) -> Int { self[key].flatMap(wholeNumber) ?? 0 }
+    package func int(_ key: String) -> Int { self[key].flatMap(parseInteger) ?? 0 }
     package func bool(_ key: String) -> Bool { self[key].map(isTrue) ?? false }
     package func list(_ key: String) -> [String] { splitList(self[key] ?? "") }
 
     package var nodeId: Int32 { Int32(clamping: int("node.id")) }
     package var roles: [String] { list("process.roles") }
 
-    /// Sets the default of `listeners`. The node has a configuration if there is a file or a variable for a key of Kafka. As in
-    /// Kafka's images, `KAFKA_ADVERTISED_LISTENERS` determines the ports.
+    /// Derives the default for `listeners`. The node counts as configured if a file or environment variable sets a
+    /// Kafka setting. As in Kafka's images, `KAFKA_ADVERTISED_LISTENERS` determines the ports.
     private mutating func deriveListeners() {
         guard configured["listeners"] == nil else { return }
         let isConfigured = configured.values.contains {
-            $0.origin == .file || $0.origin == .environment && !$0.key.hasPrefix("martlet.") && $0.source != clusterIdVariable
+            $0.origin == .file
+                || $0.origin == .environment && !$0.key.hasPrefix("martlet.") && $0.source != clusterIdVariable
         }
         if isConfigured { defaultListeners = "PLAINTEXT://:9092" }
         guard let given = configured["advertised.listeners"], given.origin == .environment, isBroker else { return }
-        let everywhere = splitList(given.value).map { text -> String in
-            guard let scheme = text.firstRange(of: "://"), let colon = text.lastIndex(of: ":"), colon >= scheme.upperBound else {
+        let wildcardListeners = splitList(given.value).map { text -> String in
+            guard let scheme = text.firstRange(of: "://"), let colon = text.lastIndex(of: ":"),
+                colon >= scheme.upperBound
+            else {
                 return text
             }
             return String(text[..<scheme.upperBound] + text[colon...])
         }
-        defaultListeners = everywhere.joined(separator: ",")
+        defaultListeners = wildcardListeners.joined(separator: ",")
     }
 }

@@ -1,4 +1,4 @@
-// The style sheet, the script and the icon. They are files beside this one, and part of the program.
+// Serves the console's stylesheet, script and icon, which are embedded in the binary from this directory.
 
 import Bytes
 import Http
@@ -10,15 +10,17 @@ enum Assets {
         "icon.svg": ("image/svg+xml", ByteSlice(PackageResources.icon_svg)),
     ]
 
-    /// Changes with the content, so that browsers fetch the files of a new program.
+    /// A content hash that invalidates browser caches after an upgrade.
     static let version = String(
         files.sorted { $0.key < $1.key }.reduce(0) { $0 &* 31 &+ $1.value.content.crc32c() }, radix: 16)
 
-    static func response(_ name: String, _ request: HttpRequest) -> HttpResponse? {
+    static func response(_ name: String, request: HttpRequest) -> HttpResponse? {
         guard let file = files[name] else { return nil }
         let tag = "\"\(version)\""
         let caching = [("Cache-Control", "no-cache"), ("ETag", tag)]
-        if request.headers["if-none-match"] == tag { return ConsoleResponse.make(304, file.type, .empty, caching) }
-        return ConsoleResponse.make(200, file.type, file.content, caching)
+        if request.headers["if-none-match"] == tag {
+            return ConsoleResponse.make(304, type: file.type, body: .empty, extraHeaders: caching)
+        }
+        return ConsoleResponse.make(200, type: file.type, body: file.content, extraHeaders: caching)
     }
 }

@@ -1,16 +1,16 @@
-// What a node has done in the last hours, for charts: one point a minute for twelve hours, in memory alone. They take 40 KiB, and
-// the lags of groups another 140 KiB at most.
+// In-memory history for the console's charts: one point per minute for twelve hours. Uses 40 KiB, plus up to 140 KiB
+// for group lag.
 
 package import Basics
 import Synchronization
 
-/// The state of a node at one moment. Counters rise from the start of the node on.
+/// A snapshot of node activity. Counters are cumulative since startup.
 package struct ActivityPoint: Sendable {
     package var time: Timestamp
     package var receivedBytes: Double
     package var sentBytes: Double
     package var records: Double
-    /// Records that groups have not committed, of all groups with their coordinator on the node.
+    /// The total lag of the groups that this node coordinates.
     package var lag: Double
     package var diskBytes: Double
     /// The size of the disk; nil if the logs are in several directories, which may share one.
@@ -30,17 +30,17 @@ package struct ActivityPoint: Sendable {
     }
 }
 
-/// The points of the last hours. Any thread may call.
-package final class Activity: Sendable {
+/// Thread-safe.
+package final class ActivityHistory: Sendable {
     package static let interval: Duration = .seconds(60)
-    private static let countMax = 720
+    private static let maxCount = 720
 
-    /// Groups whose lags are kept.
-    private static let groupsMax = 50
+    /// The maximum number of groups with lag history.
+    private static let maxGroups = 50
 
     fileprivate struct State: Sendable {
         var points: [ActivityPoint] = []
-        /// Of each group as many values as there are points; a negative one stands for none.
+        /// One value per point for each group. Negative means no data.
         var lags: [String: [Float]] = [:]
     }
 
@@ -48,17 +48,19 @@ package final class Activity: Sendable {
 
     package init() {}
 
-    /// Adds a point with the lags of groups, unless there is one of the same minute.
+    /// Adds a point and the groups' lags, unless a point was added within about the last minute.
     package func add(_ point: ActivityPoint, lags: [String: Double]) {
         state.withLock { state in
-            let interval = Activity.interval.wholeMilliseconds * 9 / 10
-            // The first two follow each other at once, so that there is a line from the beginning.
-            if state.points.count > 1, let last = state.points.last, point.time.milliseconds - last.time.milliseconds < interval {
+            let interval = ActivityHistory.interval.wholeMilliseconds * 9 / 10
+            // Accept the first two points immediately so that a line can be drawn.
+            if state.points.count > 1, let last = state.points.last,
+                point.time.milliseconds - last.time.milliseconds < interval
+            {
                 return
             }
-            if state.points.count == Activity.countMax { state.dropOldest(Activity.countMax / 12) }
+            if state.points.count == ActivityHistory.maxCount { state.dropOldest(ActivityHistory.maxCount / 12) }
             state.points.append(point)
-            state.add(lags, groupsMax: Activity.groupsMax)
+            state.add(lags, maxGroups: ActivityHistory.maxGroups)
         }
     }
 
@@ -67,7 +69,9 @@ package final class Activity: Sendable {
     /// The lag of a group, as far as it is known.
     func lag(of group: String) -> [ChartPoint] {
         state.withLock { state in
-            zip(state.points, state.lags[group] ?? []).filter { $0.1 >= 0 }.map { ChartPoint(time: $0.0.time, value: Double($0.1)) }
+            zip(state.points, state.lags[group] ?? []).filter { $0.1 >= 0 }.map {
+                ChartPoint(time: $0.0.time, value: Double($0.1))
+            }
         }
     }
 
@@ -86,18 +90,20 @@ package final class Activity: Sendable {
     }
 }
 
-extension Activity.State {
+extension ActivityHistory.State {
     fileprivate mutating func dropOldest(_ count: Int) {
         points.removeFirst(count)
         for group in lags.keys { lags[group]?.removeFirst(count) }
     }
 
-    /// Adds the values that belong to the newest point. Groups that were never behind make room for others.
-    fileprivate mutating func add(_ values: [String: Double], groupsMax: Int) {
-        for (group, known) in lags where values[group] == nil && !known.contains(where: { $0 > 0 }) { lags[group] = nil }
+    /// Appends the lags for the newest point. Groups that are no longer reported and have no recorded lag are evicted.
+    fileprivate mutating func add(_ values: [String: Double], maxGroups: Int) {
+        for (group, known) in lags where values[group] == nil && !known.contains(where: { $0 > 0 }) {
+            lags[group] = nil
+        }
         for group in lags.keys { lags[group]?.append(Float(values[group] ?? -1)) }
         for (group, lag) in values.sorted(by: { $0.value > $1.value }) where lags[group] == nil {
-            guard lags.count < groupsMax else { break }
+            guard lags.count < maxGroups else { break }
             lags[group] = [Float](repeating: -1, count: points.count - 1) + [Float(lag)]
         }
     }

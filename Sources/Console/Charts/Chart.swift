@@ -1,4 +1,4 @@
-// Small charts, drawn here as SVG. The newest value stands beside the title, for those who do not see the line.
+// Small server-rendered SVG charts. For accessibility, the latest value also appears next to the title.
 
 import Basics
 
@@ -11,14 +11,14 @@ enum Chart {
     private static let width = 300.0
     private static let height = 64.0
 
-    static func figure(_ title: String, _ points: [ChartPoint], text: (Double) -> String) -> Html {
+    static func figure(_ title: String, points: [ChartPoint], text: (Double) -> String) -> Html {
         guard let last = points.last, let highest = points.map(\.value).max() else {
             return """
                 <figure><figcaption>\(title) <strong>–</strong></figcaption><p class="hint">The first values come in a minute.</p></figure>
                 """
         }
         let span = points.first.map { Duration.milliseconds(last.time.milliseconds - $0.time.milliseconds) } ?? .zero
-        let line = line(points, highest)
+        let line = line(points, highest: highest)
         let most = "Highest\(span < .seconds(90) ? "" : " in \(TimeExpression.text(span))"): \(text(highest))"
         let box = "0 0 \(number(width)) \(number(height))"
         return """
@@ -32,7 +32,7 @@ enum Chart {
     }
 
     /// The points as `L` commands of a path.
-    private static func line(_ points: [ChartPoint], _ highest: Double) -> String {
+    private static func line(_ points: [ChartPoint], highest: Double) -> String {
         guard points.count > 1, let first = points.first, let last = points.last else {
             let level = number(highest > 0 ? 2 : height - 2)
             return "L0 \(level)L\(number(width)) \(level)"

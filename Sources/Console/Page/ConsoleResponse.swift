@@ -1,45 +1,51 @@
-// Responses with the headers that protect their readers: a page runs no script but the console's own, loads nothing from
-// elsewhere, stands in no other page, and stays in no cache.
+// Builds responses with security headers that forbid foreign scripts and resources, framing and (by default) caching.
 
 import Bytes
 import Http
 
 enum ConsoleResponse {
-    /// With `same-origin` no other site learns the addresses of pages. With `no-referrer` browsers would name no origin for a form, which
-    /// `ConsoleGuard` needs.
-    private static let referrers = "same-origin"
+    /// `same-origin` hides page URLs from other sites. `no-referrer` would also suppress the Origin of form posts,
+    /// which `ConsoleGuard` needs.
+    private static let referrerPolicy = "same-origin"
 
-    private static let policy =
+    private static let contentSecurityPolicy =
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self';"
         + " frame-ancestors 'none'; base-uri 'none'"
 
-    static func make(_ status: Int, _ type: String, _ body: ByteSlice, _ more: [(String, String)] = []) -> HttpResponse {
+    static func make(_ status: Int, type: String, body: ByteSlice, extraHeaders: [(String, String)] = [])
+        -> HttpResponse
+    {
         let headers = [
-            ("Content-Type", type), ("Content-Security-Policy", policy), ("X-Content-Type-Options", "nosniff"),
-            ("X-Frame-Options", "DENY"), ("Referrer-Policy", referrers),
+            ("Content-Type", type), ("Content-Security-Policy", contentSecurityPolicy),
+            ("X-Content-Type-Options", "nosniff"),
+            ("X-Frame-Options", "DENY"), ("Referrer-Policy", referrerPolicy),
         ]
-        let caching = more.contains { $0.0 == "Cache-Control" } ? [] : [("Cache-Control", "no-store")]
-        return HttpResponse(status: status, headers: (headers + caching + more).map { (name: $0.0, value: $0.1) }, body: body)
+        let caching = extraHeaders.contains { $0.0 == "Cache-Control" } ? [] : [("Cache-Control", "no-store")]
+        return HttpResponse(
+            status: status, headers: (headers + caching + extraHeaders).map { (name: $0.0, value: $0.1) }, body: body)
     }
 
-    static func html(_ html: Html, status: Int = 200, _ more: [(String, String)] = []) -> HttpResponse {
-        make(status, "text/html; charset=utf-8", ByteSlice(html.text.utf8), more)
+    static func html(_ html: Html, status: Int = 200, extraHeaders: [(String, String)] = []) -> HttpResponse {
+        make(status, type: "text/html; charset=utf-8", body: ByteSlice(html.text.utf8), extraHeaders: extraHeaders)
     }
 
     /// `address` is relative to the requested one, so that the console works behind a proxy under any path.
-    static func redirect(_ address: String, _ more: [(String, String)] = []) -> HttpResponse {
-        make(303, "text/plain; charset=utf-8", ByteSlice("\(address)\n".utf8), [("Location", address)] + more)
+    static func redirect(_ address: String, extraHeaders: [(String, String)] = []) -> HttpResponse {
+        make(
+            303, type: "text/plain; charset=utf-8", body: ByteSlice("\(address)\n".utf8),
+            extraHeaders: [("Location", address)] + extraHeaders)
     }
 
-    /// A text without a page around it.
-    static func plain(_ problem: Problem) -> HttpResponse {
-        make(problem.status, "text/plain; charset=utf-8", ByteSlice((problem.text + "\n").utf8))
+    /// A plain-text error response.
+    static func plain(_ problem: PageError) -> HttpResponse {
+        make(problem.status, type: "text/plain; charset=utf-8", body: ByteSlice((problem.text + "\n").utf8))
     }
 
-    /// A page that says why there is no console. The browser loads it again while the node starts.
-    static func closed(_ closed: ConsoleClosed) -> HttpResponse {
+    /// A page explaining why the console is unavailable. It refreshes automatically while the node is starting.
+    static func closed(_ closed: ConsoleUnavailable) -> HttpResponse {
         let body: Html = "<div class=\"alone\"><h1>No console here</h1><p>\(closed.reason)</p></div>"
         let page = Page(title: "Console", body: body)
-        return html(Layout.document(page, for: nil), status: 503, closed.isStarting ? [("Refresh", "2")] : [])
+        return html(
+            Layout.document(page, for: nil), status: 503, extraHeaders: closed.isStarting ? [("Refresh", "2")] : [])
     }
 }

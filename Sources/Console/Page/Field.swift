@@ -1,53 +1,54 @@
-// The fields of forms: each has its name above it, and none corrects what people write.
+// Labeled HTML form fields, with autocompletion and spell checking disabled.
 
-struct Field {
-    /// What a person sees.
+struct FormField {
+    /// The visible label.
     var title: String
-    /// What the form sends.
+    /// The submitted parameter name.
     var name: String
     var value = ""
-    /// What stands in the empty field.
-    var example = ""
+    var placeholder = ""
     /// Other attributes, such as `required`.
     var more: Html = .none
-    /// Why the form was refused. It stands at the field that is the cause, which gets the focus.
-    var problem: Problem?
+    /// The form's validation error. If it refers to this field, it is shown here and the field gets focus.
+    var problem: PageError?
 
     var html: Html {
-        let hint: Html = example.isEmpty ? .none : " placeholder=\"\(example)\""
-        let wrong = problem.flatMap { $0.field == name ? $0.text : nil }
-        let mark: Html = wrong == nil ? .none : " aria-invalid=\"true\" autofocus"
-        let reason: Html = wrong.map { "<span class=\"wrong\" role=\"alert\">\($0)</span>" } ?? .none
+        let hint: Html = placeholder.isEmpty ? .none : " placeholder=\"\(placeholder)\""
+        let errorText = problem.flatMap { $0.field == name ? $0.text : nil }
+        let mark: Html = errorText == nil ? .none : " aria-invalid=\"true\" autofocus"
+        let reason: Html = errorText.map { "<span class=\"wrong\" role=\"alert\">\($0)</span>" } ?? .none
         return """
             <label>\(title)
             <input name="\(name)" value="\(value)"\(hint) autocomplete="off" autocapitalize="none" spellcheck="false"\(more)\(mark)>\(reason)</label>
             """
     }
 
-    /// A field for several lines. Browsers send them with carriage returns, and leave out a line end behind the tag.
-    static func lines(_ title: String, _ name: String, _ value: String, rows: Int) -> Html {
+    /// A multiline field. Browsers submit its line breaks as CRLF and ignore a newline directly after the opening tag.
+    static func textArea(_ title: String, name: String, value: String, rows: Int) -> Html {
         """
         <label>\(title) <textarea name="\(name)" rows="\(rows)" spellcheck="false">
         \(value.replacing("\r\n", with: "\n"))</textarea></label>
         """
     }
 
-    /// A menu of values with their names.
-    static func menu(_ title: String, _ name: String, _ options: [(value: String, title: String)], chosen: String = "") -> Html {
+    /// A drop-down list.
+    static func menu(_ title: String, name: String, options: [(value: String, title: String)], selected: String = "")
+        -> Html
+    {
         let items = options.map { option -> Html in
-            "<option value=\"\(option.value)\"\(option.value == chosen ? " selected" : Html.none)>\(option.title)</option>"
+            "<option value=\"\(option.value)\"\(option.value == selected ? " selected" : Html.none)>\(option.title)</option>"
         }
         return "<label>\(title) <select name=\"\(name)\">\(items)</select></label>"
     }
 
-    static func box(_ title: String, _ name: String, isChecked: Bool) -> Html {
+    static func checkbox(_ title: String, name: String, isChecked: Bool) -> Html {
         """
         <label class="check"><input type="checkbox" name="\(name)" value="1"\(isChecked ? " checked" : Html.none)> \(title)</label>
         """
     }
 
-    /// A form that searches a list, which `query` belongs to. `more` is other fields.
-    static func search(_ title: String, _ query: Query, more: Html = .none) -> Html {
+    /// A search form for a list, prefilled from `query`. `more` contains additional fields.
+    static func search(_ title: String, query: Query, more: Html = .none) -> Html {
         """
         <form class="bar" role="search">
         <label class="grow"><span class="hidden">\(title)</span>
@@ -58,26 +59,28 @@ struct Field {
         """
     }
 
-    static func hidden(_ name: String, _ value: String) -> Html { "<input type=\"hidden\" name=\"\(name)\" value=\"\(value)\">" }
+    static func hidden(_ name: String, value: String) -> Html {
+        "<input type=\"hidden\" name=\"\(name)\" value=\"\(value)\">"
+    }
 }
 
 /// A form that is one button.
 struct ActionButton {
     var title: String
-    /// The address that gets the form; the page itself if it is empty.
+    /// The form's target URL; the current page if empty.
     var address: Html = .none
     var action = ""
     var fields: [(name: String, value: String)] = []
     var style = "quiet"
-    /// What the button does, where its title does not say to what.
-    var meaning = ""
+    /// An accessible label for buttons whose title does not identify their target.
+    var ariaLabel = ""
 
-    func html(for person: Person) -> Html {
+    func html(for userSession: UserSession) -> Html {
         let target: Html = address.text.isEmpty ? .none : " action=\"\(address)\""
-        let label: Html = meaning.isEmpty ? .none : " aria-label=\"\(meaning)\""
+        let label: Html = ariaLabel.isEmpty ? .none : " aria-label=\"\(ariaLabel)\""
         let value: Html = action.isEmpty ? .none : " name=\"action\" value=\"\(action)\""
         return """
-            <form method="post"\(target)>\(Layout.token(person))\(fields.map { Field.hidden($0.name, $0.value) })\
+            <form method="post"\(target)>\(Layout.csrfField(userSession))\(fields.map { FormField.hidden($0.name, value: $0.value) })\
             <button class="\(style)"\(value)\(label)>\(title)</button></form>
             """
     }

@@ -1,8 +1,8 @@
-// Numbers as people read them.
+// Human-readable formatting of numbers, sizes and times.
 
 import Basics
 
-enum Figures {
+enum DisplayFormat {
     /// `1234567` as `1,234,567`.
     static func count(_ number: some BinaryInteger) -> String {
         let digits = String(number.magnitude)
@@ -15,12 +15,14 @@ enum Figures {
     }
 
     /// `3 records`, `1 record`.
-    static func count(_ number: some BinaryInteger, _ one: String, _ many: String? = nil) -> String {
+    static func count(_ number: some BinaryInteger, one: String, many: String? = nil) -> String {
         "\(count(number)) \(number == 1 ? one : many ?? one + "s")"
     }
 
     /// `1 record waits`, `2 records wait`
-    static func waiting(_ records: some BinaryInteger) -> String { count(records, "record waits", "records wait") }
+    static func waiting(_ records: some BinaryInteger) -> String {
+        count(records, one: "record waits", many: "records wait")
+    }
 
     static func bytes(_ number: some BinaryInteger) -> String {
         guard number >= 1024 else { return "\(number) B" }
@@ -36,7 +38,7 @@ enum Figures {
     /// A rate in records, requests or the like.
     static func rate(_ value: Double) -> String { value > 0 && value < 0.05 ? "< 0.1/s" : "\(short(value))/s" }
 
-    /// Two or three digits that count: `0.4`, `12`, `1,200`.
+    /// Rounds to one decimal place below 100, and to an integer otherwise: `0.4`, `12`, `1,200`.
     static func short(_ value: Double) -> String {
         guard value.isFinite, value < 1e15 else { return "–" }
         if value >= 100 { return count(Int(value.rounded())) }
@@ -44,7 +46,7 @@ enum Figures {
         return tenths.isMultiple(of: 10) ? "\(tenths / 10)" : "\(tenths / 10).\(tenths % 10)"
     }
 
-    /// A number with up to three digits behind the point: `0.254`, `1,200`.
+    /// Formats with up to three decimal places: `0.254`, `1,200`.
     static func exact(_ value: Double) -> String {
         guard value.isFinite, abs(value) < 1e15 else { return "–" }
         let thousandths = Int((abs(value) * 1000).rounded())
@@ -53,7 +55,7 @@ enum Figures {
         return (value < 0 && thousandths > 0 ? "−" : "") + count(thousandths / 1000) + (rest.isEmpty ? "" : ".\(rest)")
     }
 
-    /// A length of time that somebody has chosen, without parts that are zero: `7d`, `1d12h`.
+    /// Formats a configured duration without a trailing zero component: `7d`, `1d12h`.
     static func span(_ duration: Duration) -> String {
         let text = TimeExpression.text(duration)
         guard let end = ["00h", "00m", "00s"].first(where: { text.hasSuffix($0) && text.count > 3 }) else {
@@ -62,7 +64,7 @@ enum Figures {
         return String(text.dropLast(end.count))
     }
 
-    /// A time. Where no heading names the zone, the text does.
+    /// Formats a UTC timestamp. Pass false for `withZone` if a heading already names the time zone.
     static func time(_ time: Timestamp, withZone: Bool = true) -> Html {
         guard time.milliseconds >= 0 else { return "–" }
         let text = TimeExpression.text(time)

@@ -1,6 +1,6 @@
-// Markup. What people and programs write comes into it by interpolation alone, which escapes it, so that text stays text.
+// XSS-safe HTML. Untrusted text can enter only through string interpolation, which escapes it.
 
-/// A part of a page. A literal is markup; an interpolated text is not.
+/// An HTML fragment. Literals are markup; interpolated strings are escaped.
 package struct Html: Sendable, ExpressibleByStringInterpolation {
     package private(set) var text: String
 
@@ -22,14 +22,14 @@ package struct Html: Sendable, ExpressibleByStringInterpolation {
         package mutating func appendInterpolation(_ value: some BinaryInteger) { text += String(value) }
         package mutating func appendInterpolation(_ value: Html) { text += value.text }
         package mutating func appendInterpolation(_ values: [Html]) { for value in values { text += value.text } }
-        /// A value in the query of an address.
+        /// Percent-encodes a URL query value.
         package mutating func appendInterpolation(query value: String) { text += Query.encoded(value) }
     }
 
-    /// The text as markup that shows it. Control characters, which no page may contain, become their pictures, and marks that
-    /// turn the writing direction are left out: they can make a name look like another one.
+    /// Escapes text for HTML. Control characters are replaced with visible symbols, and bidirectional formatting marks,
+    /// which can spoof names, with U+FFFD.
     private static func escaped(_ value: String) -> String {
-        guard value.utf8.contains(where: needsCare) else { return value }
+        guard value.utf8.contains(where: mayNeedEscaping) else { return value }
         var text = ""
         text.reserveCapacity(value.utf8.count + 16)
         for scalar in value.unicodeScalars {
@@ -52,9 +52,9 @@ package struct Html: Sendable, ExpressibleByStringInterpolation {
         return text
     }
 
-    /// Whether text with this byte may need more than a copy.
-    private static func needsCare(_ byte: UInt8) -> Bool {
-        byte < 0x20 || byte == 0x7f || byte == 0xc2 || byte == 0xe2 || byte == UInt8(ascii: "&") || byte == UInt8(ascii: "<")
+    private static func mayNeedEscaping(_ byte: UInt8) -> Bool {
+        byte < 0x20 || byte == 0x7f || byte == 0xc2 || byte == 0xe2 || byte == UInt8(ascii: "&")
+            || byte == UInt8(ascii: "<")
             || byte == UInt8(ascii: ">") || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'")
     }
 }

@@ -1,10 +1,10 @@
-// What all pages have in common: the head, the menu, notes, and the pieces from which screens are built.
+// The page template, navigation menu and UI components shared by all console pages.
 
 import Basics
 import Client
 
 enum Layout {
-    static func document(_ page: Page, for person: Person?) -> Html {
+    static func document(_ page: Page, for userSession: UserSession?) -> Html {
         """
         <!doctype html>
         <html lang="en">
@@ -18,7 +18,7 @@ enum Layout {
         </head>
         <body>
         <a class="skip" href="#main">Skip to the content</a>
-        \(person.map { header(page, $0) } ?? .none)
+        \(userSession.map { header(page, userSession: $0) } ?? .none)
         <main id="main"\(page.isLive ? " data-live" : Html.none)>
         \(page.body)
         </main>
@@ -27,12 +27,12 @@ enum Layout {
         """
     }
 
-    private static func header(_ page: Page, _ person: Person) -> Html {
-        let sections: [Page.Section] = person.hasKafkaAccess ? Page.Section.allCases : [.queues]
-        let links = sections.map { menuItem($0.rawValue, "\($0.address)", isCurrent: $0 == page.section) }
+    private static func header(_ page: Page, userSession: UserSession) -> Html {
+        let sections: [Page.Section] = userSession.hasKafkaAccess ? Page.Section.allCases : [.queues]
+        let links = sections.map { menuItem($0.rawValue, address: "\($0.address)", isCurrent: $0 == page.section) }
         let user: Html =
-            person.name.map { name in
-                "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", address: "logout").html(for: person))</div>"
+            userSession.name.map { name in
+                "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", address: "logout").html(for: userSession))</div>"
             } ?? .none
         return """
             <header>
@@ -43,44 +43,49 @@ enum Layout {
             """
     }
 
-    /// What every form needs that changes something.
-    static func token(_ person: Person) -> Html { "<input type=\"hidden\" name=\"token\" value=\"\(person.formToken)\">" }
+    /// The hidden CSRF token that every state-changing form must include.
+    static func csrfField(_ userSession: UserSession) -> Html {
+        "<input type=\"hidden\" name=\"token\" value=\"\(userSession.csrfToken)\">"
+    }
 
-    static func menuItem(_ title: String, _ address: Html, isCurrent: Bool) -> Html {
+    static func menuItem(_ title: String, address: Html, isCurrent: Bool) -> Html {
         "<li><a href=\"\(address)\"\(isCurrent ? " aria-current=\"page\"" : Html.none)>\(title)</a></li>"
     }
 
-    // MARK: Pieces of screens
+    // MARK: Components
 
     enum Tone: String {
         case good, note, warning, bad
     }
 
-    /// A short paragraph that stands out.
-    static func note(_ tone: Tone, _ content: Html) -> Html {
+    /// A highlighted callout.
+    static func note(_ tone: Tone, content: Html) -> Html {
         "<p class=\"box \(tone.rawValue)\"\(tone == .bad ? " role=\"alert\"" : Html.none)>\(content)</p>"
     }
 
-    /// A word with a colour, which says the same as the word.
-    static func mark(_ tone: Tone, _ text: String) -> Html { "<span class=\"mark \(tone.rawValue)\">\(text)</span>" }
+    /// A colored status label. The text conveys the same information as the color.
+    static func badge(_ tone: Tone, text: String) -> Html { "<span class=\"mark \(tone.rawValue)\">\(text)</span>" }
 
     /// Pairs of a name and a value.
-    static func facts(_ pairs: [(name: String, value: Html)]) -> Html {
+    static func definitionList(_ pairs: [(name: String, value: Html)]) -> Html {
         "<dl class=\"facts\">\(pairs.map { "<div><dt>\($0.name)</dt><dd>\($0.value)</dd></div>" as Html })</dl>"
     }
 
-    /// A way back to the pages above this one.
-    static func path(_ steps: (text: String, address: String)...) -> Html {
-        let links = steps.map { "<a href=\"\($0.address)\">\($0.text)</a> <span aria-hidden=\"true\">›</span> " as Html }
+    /// Links to the parent pages.
+    static func breadcrumbs(_ steps: (text: String, address: String)...) -> Html {
+        let links = steps.map {
+            "<a href=\"\($0.address)\">\($0.text)</a> <span aria-hidden=\"true\">›</span> " as Html
+        }
         return "<p class=\"path\">\(links)</p>"
     }
 
-    /// The words as a line of a shell.
-    static func line(_ words: [String]) -> String { words.map(\.shellWord).joined(separator: " ") }
+    /// Quotes and joins arguments into a shell command line.
+    static func shellLine(_ arguments: [String]) -> String { arguments.map(\.shellWord).joined(separator: " ") }
 
-    /// The commands that do the same, for those who want to repeat it in a shell.
+    /// A collapsible block showing the equivalent CLI commands.
     static func commands(_ lines: [String]...) -> Html {
-        let text = lines.map(line).joined(separator: "\n")
-        return "<details class=\"command\"><summary>The same in a shell</summary><pre><code>\(text)</code></pre></details>"
+        let text = lines.map(shellLine).joined(separator: "\n")
+        return
+            "<details class=\"command\"><summary>The same in a shell</summary><pre><code>\(text)</code></pre></details>"
     }
 }

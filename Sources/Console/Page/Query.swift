@@ -1,34 +1,34 @@
-// The values of a form: in the query of an address, or in the body of a request.
+// URL-encoded form parameters, from a query string or a request body.
 
 import Basics
 
 /// Names with their values, in the order of the form.
 package struct Query: Sendable {
-    /// More values than this are left out: no form has so many.
-    private static let valuesMax = 5000
+    /// Further parameters are ignored; no console form has this many.
+    private static let maxValues = 5000
 
     package private(set) var values: [(name: String, value: String)] = []
 
     package init() {}
 
     package init(_ text: String) {
-        for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Query.valuesMax) {
+        for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Query.maxValues) {
             let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
             values.append((Query.decoded(parts[0]), parts.count > 1 ? Query.decoded(parts[1]) : ""))
         }
     }
 
-    /// The first value with this name, without blanks around it; an empty text if there is none.
+    /// The first value for `name`, trimmed, or an empty string.
     package subscript(name: String) -> String {
-        get { exact(name).trimmed }
+        get { untrimmed(name).trimmed }
         set {
             values.removeAll { $0.name == name }
             if !newValue.isEmpty { values.append((name, newValue)) }
         }
     }
 
-    /// The first value with this name, as it was written.
-    func exact(_ name: String) -> String { values.first { $0.name == name }?.value ?? "" }
+    /// The first value for `name`, untrimmed.
+    func untrimmed(_ name: String) -> String { values.first { $0.name == name }?.value ?? "" }
 
     func all(_ name: String) -> [String] { values.filter { $0.name == name }.map(\.value) }
 
@@ -36,15 +36,17 @@ package struct Query: Sendable {
 
     func number(_ name: String) -> Int? { Int(self[name]) }
 
-    /// The same with other values; an empty one is left out.
+    /// Returns a copy with the given parameters replaced. An empty value removes the parameter.
     func with(_ changes: (name: String, value: String)...) -> Query {
         var query = self
         for (name, value) in changes { query[name] = value }
         return query
     }
 
-    /// The text behind the question mark.
-    package var text: String { values.map { "\(Query.encoded($0.name))=\(Query.encoded($0.value))" }.joined(separator: "&") }
+    /// The encoded query string, without the question mark.
+    package var text: String {
+        values.map { "\(Query.encoded($0.name))=\(Query.encoded($0.value))" }.joined(separator: "&")
+    }
 
     static func encoded(_ value: String) -> String {
         var text = ""
@@ -68,7 +70,8 @@ package struct Query: Sendable {
             switch byte {
             case UInt8(ascii: "+"): plain.append(UInt8(ascii: " "))
             case UInt8(ascii: "%"):
-                guard let digits = String(rest.prefix(2)), digits.utf8.count == 2, let value = UInt8(digits, radix: 16) else {
+                guard let digits = String(rest.prefix(2)), digits.utf8.count == 2, let value = UInt8(digits, radix: 16)
+                else {
                     plain.append(byte)
                     continue
                 }

@@ -1,11 +1,10 @@
-// Tables: the same markup for all, with numbers to the right. On narrow screens a row becomes a block, where each cell has its
-// heading.
+// HTML tables with right-aligned numbers. On narrow screens, each row becomes a block of labeled cells.
 
 struct Table {
     struct Column {
         var title: String
         var isNumber = false
-        /// The query of the page that is sorted by this column; nil if it cannot be.
+        /// The query that sorts the page by this column, or nil if it is not sortable.
         var sortedBy: Query?
         /// Whether the page is sorted by this column, and in which direction.
         var order: Order?
@@ -18,40 +17,42 @@ struct Table {
         static func number(_ title: String) -> Column { Column(title: title, isNumber: true) }
     }
 
-    /// No page grows beyond these, whatever the cluster has. Lists that may be longer are shown by `fill`.
-    private static let rowsMax = 500
+    /// A hard limit on rendered rows. Use `fill` to paginate lists that may be longer.
+    private static let maxRows = 500
 
-    /// What the table shows, for those who do not see it.
+    /// A description for screen readers.
     var caption: String
     var columns: [Column]
     var rows: [[Html]] = []
-    /// What stands there without rows.
-    var empty: Html = "Nothing here."
-    /// The part of a longer list that the rows are.
+    /// Shown when there are no rows.
+    var emptyMessage: Html = "Nothing here."
+    /// Set if the rows are one page of a longer list.
     var paging: Paging?
 
-    init(_ caption: String, _ columns: [Column]) {
+    init(_ caption: String, columns: [Column]) {
         self.caption = caption
         self.columns = columns
     }
 
-    /// Makes a row for each of the items on the page that the address names.
+    /// Creates a row for each item on the page selected by `query`.
     mutating func fill<Item>(
-        _ items: [Item], _ query: Query, page: String = "page", size: Int = Paging.usualSize, row: (Item) -> [Html]
+        _ items: [Item], query: Query, page: String = "page", size: Int = Paging.defaultSize, row: (Item) -> [Html]
     ) {
-        let paging = Paging(items.count, query, name: page, size: size)
+        let paging = Paging(items.count, query: query, name: page, size: size)
         rows = items[paging.range].map(row)
         self.paging = paging
     }
 
     var html: Html {
-        guard !rows.isEmpty else { return "<p class=\"empty\">\(empty)</p>" }
-        let rest: Html = rows.count > Table.rowsMax ? "<p>The first \(Table.rowsMax) of \(Figures.count(rows.count)).</p>" : .none
+        guard !rows.isEmpty else { return "<p class=\"empty\">\(emptyMessage)</p>" }
+        let rest: Html =
+            rows.count > Table.maxRows
+            ? "<p>The first \(Table.maxRows) of \(DisplayFormat.count(rows.count)).</p>" : .none
         return """
             <div class="scroll"><table>
             <caption>\(caption)</caption>
             <thead><tr>\(columns.map(heading))</tr></thead>
-            <tbody>\(rows.prefix(Table.rowsMax).map(row))</tbody>
+            <tbody>\(rows.prefix(Table.maxRows).map(row))</tbody>
             </table></div>
             \(rest)\(paging?.links ?? .none)
             """

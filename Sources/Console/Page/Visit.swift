@@ -1,24 +1,24 @@
-// A request for a page, and the reply to it.
+// The request, response and error types of console page handlers.
 
 import Bytes
 
-/// A request of somebody who may see pages.
-struct Visit {
-    let person: Person
-    /// What the node has done, for those who may see its metrics.
-    let activity: Activity
+/// A request that has passed the session and CSRF checks.
+struct PageRequest {
+    let userSession: UserSession
+    /// Chart history, for users who may view the node's metrics.
+    let activity: ActivityHistory
     /// The last part of the path.
     let screen: String
     let query: Query
-    /// The values of a form that was sent to change something; nil otherwise.
+    /// The submitted form for a POST request; nil otherwise.
     let form: Query?
 }
 
-enum Reply {
+enum PageResponse {
     case page(Page)
-    /// A part of a page, for the script.
+    /// An HTML fragment requested by the page's script.
     case part(Html)
-    /// Another page, by its address relative to this one.
+    /// A redirect to a relative URL.
     case redirect(String)
     case file(name: String, type: String, ByteSlice)
 }
@@ -42,18 +42,18 @@ struct Page {
         case transactions = "Transactions"
         case access = "Access"
 
-        /// The address of the first page.
+        /// The URL of the section's first page.
         var address: String { self == .overview ? "./" : rawValue.lowercased() }
     }
 }
 
-/// Why a page cannot be shown or an action was not done, for the person who asked.
-struct Problem: Error {
-    static let incompleteForm = Problem("This form is not complete. Nothing was changed.")
+/// A user-facing error explaining why a page could not be shown or an action failed.
+struct PageError: Error {
+    static let incompleteForm = PageError("This form is not complete. Nothing was changed.")
 
     var status: Int
     var text: String
-    /// The name of the field with the cause; empty if it is none.
+    /// The name of the offending form field, or empty.
     var field: String
 
     init(_ text: String, status: Int = 400, at field: String = "") {

@@ -1,38 +1,39 @@
-// How the console reaches its own node: as a client, at a listener for clients. So the broker decides on every action as it does
-// on those of other programs, and no event loop of the node works for a page.
+// How the console connects to its own node: as an ordinary Kafka client on a client listener. The broker therefore
+// authorizes console actions like any others, and pages are never rendered on its event loops.
 
 package import Basics
 package import Environment
 package import Security
 
-package struct ConsoleEntry: Sendable {
+package struct ConsoleEndpoint: Sendable {
     package var node: NodeId
     /// Where this process connects.
     package var address: SocketAddress
-    /// The address that the node announces to clients. It need not work from here.
-    package var announced: SocketAddress
+    /// The address advertised to clients, which may not be reachable from this process.
+    package var advertised: SocketAddress
     /// Nil without encryption.
     package var encryption: TlsContext?
-    /// The mechanisms by which people log in with a password. Empty if the listener needs no login.
+    /// The password-based SASL mechanisms. Empty if the listener requires no authentication.
     package var mechanisms: [SaslMechanism]
 
     package init(
-        node: NodeId, address: SocketAddress, announced: SocketAddress, encryption: TlsContext?, mechanisms: [SaslMechanism]
+        node: NodeId, address: SocketAddress, advertised: SocketAddress, encryption: TlsContext?,
+        mechanisms: [SaslMechanism]
     ) {
         self.node = node
         self.address = address
-        self.announced = announced
+        self.advertised = advertised
         self.encryption = encryption
         self.mechanisms = mechanisms
     }
 
-    var asksForLogin: Bool { !mechanisms.isEmpty }
+    var requiresAuthentication: Bool { !mechanisms.isEmpty }
 }
 
-/// Why there is no console now, for people.
-package struct ConsoleClosed: Error {
+/// A user-facing explanation of why the console is unavailable.
+package struct ConsoleUnavailable: Error {
     package var reason: String
-    /// Whether it may open by itself.
+    /// Whether the console may become available once the node has started.
     package var isStarting: Bool
 
     package init(_ reason: String, isStarting: Bool = false) {

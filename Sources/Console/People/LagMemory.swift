@@ -1,4 +1,4 @@
-// Keeps the offsets of groups at earlier visits, to compute their rates.
+// Remembers group offsets from earlier page loads in order to compute rates.
 
 import AdminClient
 import Basics
@@ -7,12 +7,12 @@ import Reactor
 import Synchronization
 
 /// Any thread may call.
-final class LagMemory: Sendable {
-    private static let groupsMax = 20
+final class LagRateTracker: Sendable {
+    private static let maxGroups = 20
 
     private let samples = Mutex<[String: LagSamples]>([:])
 
-    /// Forgets earlier offsets, after a change that is no reading.
+    /// Discards a group's samples after an offset change that was not caused by consumption.
     func forget(_ group: String) { samples.withLock { $0[group] = nil } }
 
     func addRates(to report: inout GroupLagReport) {
@@ -21,8 +21,8 @@ final class LagMemory: Sendable {
             var partitions = partitions
             for group in samples.keys { samples[group]?.expire(at: now) }
             samples = samples.filter { $0.value.last != nil }
-            samples[group, default: LagSamples(intervalMin: .seconds(9))].addRates(to: &partitions, at: now)
-            if samples.count > LagMemory.groupsMax {
+            samples[group, default: LagSamples(minInterval: .seconds(9))].addRates(to: &partitions, at: now)
+            if samples.count > LagRateTracker.maxGroups {
                 let oldest = samples.min { ($0.value.last ?? now) < ($1.value.last ?? now) }
                 if let oldest { samples[oldest.key] = nil }
             }

@@ -1,4 +1,4 @@
-// The page on which people log in.
+// The login page.
 
 import Http
 
@@ -8,7 +8,7 @@ enum LoginForm {
         let body: Html = """
             <div class="alone">
             <h1>Martlet</h1>
-            \(rejection.map { Layout.note(.bad, "\($0)") } ?? .none)
+            \(rejection.map { Layout.note(.bad, content: "\($0)") } ?? .none)
             <form method="post" action="login" class="stacked">
             <input type="hidden" name="next" value="\(next)">
             <label for="user">Name</label>
@@ -24,12 +24,12 @@ enum LoginForm {
             Layout.document(Page(title: "Log in", body: body), for: nil), status: rejection == nil ? 200 : 403)
     }
 
-    /// The page after a login: one of the console, whatever the form says.
+    /// The post-login redirect target, restricted to console pages to prevent open redirects.
     static func address(after next: String) -> String {
         let screen = next.prefix { $0 != "?" }
-        let isOwn =
+        let isConsolePage =
             !screen.isEmpty
             && screen.utf8.allSatisfy { $0 >= UInt8(ascii: "a") && $0 <= UInt8(ascii: "z") || $0 == UInt8(ascii: "-") }
-        return isOwn && next.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) ? next : "./"
+        return isConsolePage && next.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) ? next : "./"
     }
 }

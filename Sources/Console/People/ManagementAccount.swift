@@ -9,14 +9,16 @@ package import Http
 import Reactor
 import WireProtocol
 
-/// A management API user's way to the API. Any thread may call.
+/// A thread-safe management API client bound to one user's credentials.
 package struct ManagementAccount: Sendable {
     package typealias Response = (status: Int, body: [UInt8])
     /// Returns the `Send` for the credentials in a login form, without checking them.
     package typealias Make = @Sendable (_ user: String, _ password: String, _ login: HttpRequest) -> Send
     /// Authenticates and performs one request. A node that is stopping or stalled may never call `completion`.
     package typealias Send =
-        @Sendable (_ method: String, _ target: String, _ body: String, _ completion: @escaping @Sendable (Response) -> Void) -> Void
+        @Sendable (
+            _ method: String, _ target: String, _ body: String, _ completion: @escaping @Sendable (Response) -> Void
+        ) -> Void
 
     private static let timeout: Duration = .seconds(10)
 
@@ -43,9 +45,9 @@ package struct ManagementAccount: Sendable {
     /// Returns the user's current tags, or nil if the API refuses the user. Throws if the API is unavailable.
     func tags() throws(ClientError) -> [String]? {
         do throws(ClientError) {
-            return ApiObject(value: try perform(ManagementCall(.get, ["whoami"])))["tags"].items.map(\.text)
+            return ApiObject(value: try perform(ManagementCall(.get, path: ["whoami"])))["tags"].items.map(\.text)
         } catch {
-            guard error.isMissingRight else { throw error }
+            guard error.isAuthorizationFailure else { throw error }
             return nil
         }
     }

@@ -4,10 +4,10 @@ import Basics
 import Client
 import WireProtocol
 
-extension Person {
+extension UserSession {
     func topic(_ name: String) throws -> TopicInfo {
-        guard !name.isEmpty else { throw Problem("The address of this page lacks the name of a topic.", status: 404) }
-        let found: [TopicInfo] = try ask { $0.describeTopics([name], completion: $1) }
+        guard !name.isEmpty else { throw PageError("The address of this page lacks the name of a topic.", status: 404) }
+        let found: [TopicInfo] = try perform { $0.describeTopics([name], completion: $1) }
         guard let topic = found.first, !topic.error.isError else {
             let code = found.first?.error ?? .unknownTopicOrPartition
             throw ClientError.refused(code, "topic '\(name)': \(code.message)")

@@ -1,18 +1,18 @@
-// Writing single records.
+// Produces single records on behalf of a console user.
 
 import Basics
 import Channel
 import Client
 import Records
 
-extension Person {
-    /// Writes a record, and returns where it lies when all in-sync replicas have it.
+extension UserSession {
+    /// Produces a record and returns its partition and offset once all in-sync replicas have it.
     func send(_ record: ProducerRecord, to topic: String) throws(ClientError) -> Delivery {
         var settings = ProducerSettings()
         settings.linger = .zero
         settings.deliveryTimeout = .seconds(10)
-        return try ask { [settings] admin, done in
-            let producer = Producer(admin.client, settings)
+        return try perform { [settings] admin, done in
+            let producer = Producer(admin.client, settings: settings)
             // The producer lives until its only record has a result.
             producer.send(record, to: topic) { result in withExtendedLifetime(producer) { done(result) } }
         }

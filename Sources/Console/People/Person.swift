@@ -1,5 +1,5 @@
-// Somebody who uses the console: a client of the cluster that acts in that person's name. Pages are made on threads of their own,
-// which wait for the client's responses.
+// A console user's session: a Kafka client that acts with that user's credentials. Pages are rendered on worker
+// threads, which block on the client's responses.
 
 import Basics
 import Channel
@@ -8,8 +8,8 @@ import Environment
 import Reactor
 import Security
 
-/// Any thread but that of the event loop may call.
-final class Person: WaitingClient {
+/// Thread-safe, but must not be called on the client's event loop.
+final class UserSession: BlockingClient {
     let timeout: Duration = .seconds(10)
 
     /// A login on the management port.
@@ -20,37 +20,42 @@ final class Person: WaitingClient {
         let tags: [String]
     }
 
-    /// Nil where nobody logs in.
+    /// Nil for the anonymous user.
     let name: String?
-    /// Stands in every form, so that no other web site can send one.
-    let formToken = Secret.make()
+    /// Included in every form to prevent cross-site request forgery.
+    let csrfToken = Secret.make()
     let environment: Environment
     let management: ManagementLogin?
     /// False for a management user without access through a Kafka listener, who sees only the AMQP pages.
     let hasKafkaAccess: Bool
-    let lagMemory = LagMemory()
+    let lagRateTracker = LagRateTracker()
     private let client: Confined<ClusterClient>
 
     /// Makes the client on the only loop of `environment`.
-    init(_ entry: ConsoleEntry, _ environment: Environment, account: SaslAccount? = nil, management: ManagementLogin? = nil) {
+    init(
+        _ endpoint: ConsoleEndpoint, environment: Environment, account: SaslAccount? = nil,
+        management: ManagementLogin? = nil
+    ) {
         name = account?.user ?? management?.user
         self.management = management
         // An anonymous Kafka client can change everything, so among management users only administrators act as one.
-        hasKafkaAccess = account != nil || !entry.asksForLogin && management?.tags.contains("administrator") ?? true
+        hasKafkaAccess =
+            account != nil || !endpoint.requiresAuthentication && management?.tags.contains("administrator") ?? true
         var network = environment.network
-        if let encryption = entry.encryption { network = SecureNetwork(network, server: nil, client: encryption) }
-        if let account { network = LoginNetwork(network, account) }
-        var settings = ClientSettings(bootstrap: [entry.address])
-        settings.replacedAddresses = [entry.announced: entry.address]
+        if let encryption = endpoint.encryption { network = SecureNetwork(network, server: nil, client: encryption) }
+        if let account { network = SaslNetwork(network, account: account) }
+        var settings = ClientSettings(bootstrap: [endpoint.address])
+        settings.addressOverrides = [endpoint.advertised: endpoint.address]
         settings.channel.clientId = "martlet-console"
         settings.channel.softwareName = "martlet-console"
         settings.channel.softwareVersion = programVersion
-        client = Confined(environment.replacing(network: network), settings)
+        client = Confined(environment.replacing(network: network), settings: settings)
         self.environment = environment
     }
 
-    /// Runs `body` inside the event loop, and waits for what it passes to its last argument.
-    func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value {
+    /// Runs `body` on the event loop and blocks until it calls its completion.
+    func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value
+    {
         client.confinement.wait { [client] in body(client.value, $0) }
     }
 
@@ -68,12 +73,12 @@ final class Person: WaitingClient {
         return failure
     }
 
-    func leave() { client.close() }
+    func disconnect() { client.close() }
 }
 
-/// Random texts that nobody can guess.
+/// Generates cryptographically random, URL-safe tokens.
 enum Secret {
     static func make() -> String {
-        Base64.encode(secretBytes(24)).replacing("+", with: "-").replacing("/", with: "_")
+        Base64.encode(secureRandomBytes(24)).replacing("+", with: "-").replacing("/", with: "_")
     }
 }

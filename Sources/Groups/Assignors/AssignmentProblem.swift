@@ -1,12 +1,11 @@
-// The input of a server-side assignor (KIP-848): the topics, the subscriptions of the members, and their present target
-// assignments.
+// The input of a server-side assignor (KIP-848): topics, member subscriptions and current target assignments.
 //
-// Rule: members and topics are sorted by id, so that equal inputs have equal results. An assignor is a pure function. It gives
+// Members and topics are sorted by ID, so equal inputs give equal results. An assignor is a pure function that assigns
 // each partition of each subscribed topic to exactly one subscriber.
 
 package import Basics
 
-/// Partitions by topic id. The numbers ascend, and no list is empty.
+/// Partitions by topic ID. The numbers ascend, and no list is empty.
 package typealias TopicAssignment = [Uuid: [Int32]]
 
 /// The input of an assignor.
@@ -30,7 +29,7 @@ package struct AssignmentProblem: Sendable {
         package var rack: String?
         /// Positions in `topics`, ascending.
         package var topics: [Int]
-        /// The member's present target assignment.
+        /// The member's current target assignment.
         package var current: TopicAssignment
 
         package init(
@@ -60,12 +59,12 @@ package struct AssignmentProblem: Sendable {
     }
 
     /// For each topic the positions of its subscribers, ascending.
-    func readers() -> [[Int]] {
-        var readers = [[Int]](repeating: [], count: topics.count)
+    func subscribers() -> [[Int]] {
+        var subscribers = [[Int]](repeating: [], count: topics.count)
         for (position, member) in members.enumerated() {
-            for topic in member.topics { readers[topic].append(position) }
+            for topic in member.topics { subscribers[topic].append(position) }
         }
-        return readers
+        return subscribers
     }
 }
 
@@ -106,30 +105,30 @@ package enum ServerAssignor: String, CaseIterable, Sendable {
 
 /// The owner of each partition while an assignment is made.
 struct PartitionOwners {
-    /// For each topic and partition the position of its owner, or `nobody`.
+    /// For each topic and partition the position of its owner, or `unassigned`.
     var owners: [[Int]]
     /// The number of partitions of each member.
     var loads: [Int]
 
-    static let nobody = -1
+    static let unassigned = -1
 
     init(_ problem: AssignmentProblem) {
-        owners = problem.topics.map { [Int](repeating: PartitionOwners.nobody, count: $0.partitionCount) }
+        owners = problem.topics.map { [Int](repeating: PartitionOwners.unassigned, count: $0.partitionCount) }
         loads = [Int](repeating: 0, count: problem.members.count)
     }
 
-    mutating func give(_ topic: Int, _ partition: Int, to member: Int) {
+    mutating func assign(_ topic: Int, partition: Int, to member: Int) {
         let before = owners[topic][partition]
-        if before != PartitionOwners.nobody { loads[before] -= 1 }
+        if before != PartitionOwners.unassigned { loads[before] -= 1 }
         owners[topic][partition] = member
-        if member != PartitionOwners.nobody { loads[member] += 1 }
+        if member != PartitionOwners.unassigned { loads[member] += 1 }
     }
 
     func assignments(_ problem: AssignmentProblem) -> [TopicAssignment] {
         var result = [TopicAssignment](repeating: [:], count: problem.members.count)
         for (topic, partitions) in owners.enumerated() {
             let id = problem.topics[topic].id
-            for (partition, member) in partitions.enumerated() where member != PartitionOwners.nobody {
+            for (partition, member) in partitions.enumerated() where member != PartitionOwners.unassigned {
                 result[member][id, default: []].append(Int32(clamping: partition))
             }
         }

@@ -1,16 +1,17 @@
-// The racks of members and partitions. A member is near a partition if its rack has a replica, which it can fetch from.
+// The racks of members and partitions. A partition is rack-local to a member if the member's rack has a replica to
+// fetch from.
 //
-// Rule (KIP-881): racks are ignored if no member is in a rack with replicas, or if every partition has replicas in all racks. A
-// rack without members counts as nowhere, and so does a member whose rack has no replicas.
+// As in KIP-881, racks are ignored if no member is in a rack with replicas, or if every partition has replicas in all
+// racks. Racks without members are left out, and a member whose rack has no replicas is treated as having no rack.
 
 struct PartitionRacks {
-    /// For each member the number of its rack, or `nowhere`.
+    /// For each member the number of its rack, or `noRack`.
     let members: [Int]
     /// By topic and partition the numbers of the racks that have a replica and a member, ascending.
     let partitions: [[[Int]]]
     let count: Int
 
-    static let nowhere = -1
+    static let noRack = -1
 
     /// Nil if racks make no difference.
     init?(_ problem: AssignmentProblem) {
@@ -25,7 +26,7 @@ struct PartitionRacks {
         let shared = named.intersection(replicated).sorted()
         guard !isEverywhere, !shared.isEmpty else { return nil }
         let numbers = Dictionary(uniqueKeysWithValues: zip(shared, shared.indices))
-        members = problem.members.map { $0.rack.flatMap { numbers[$0] } ?? PartitionRacks.nowhere }
+        members = problem.members.map { $0.rack.flatMap { numbers[$0] } ?? PartitionRacks.noRack }
         partitions = problem.topics.map { topic in
             (0..<topic.partitionCount).map { partition in
                 guard topic.racks.indices.contains(partition) else { return [] }
@@ -35,14 +36,17 @@ struct PartitionRacks {
         count = shared.count
     }
 
-    func isNear(_ member: Int, _ topic: Int, _ partition: Int) -> Bool {
+    func isRackLocal(_ member: Int, topic: Int, partition: Int) -> Bool {
         partitions[topic][partition].contains(members[member])
     }
 
-    /// Returns which of one member's partitions should move to another member: first one that becomes near, then one that was not
-    /// near.
-    func best(of partitions: [Int], _ topic: Int, from: Int, to: Int) -> Int? {
-        partitions.lastIndex { isNear(to, topic, $0) && !isNear(from, topic, $0) }
-            ?? partitions.lastIndex { isNear(to, topic, $0) } ?? partitions.lastIndex { !isNear(from, topic, $0) }
+    /// Returns the index of the best partition to move between two members. Prefers one that is rack-local to the
+    /// receiver, then one that is not rack-local to its current owner.
+    func best(of partitions: [Int], topic: Int, from: Int, to: Int) -> Int? {
+        partitions.lastIndex {
+            isRackLocal(to, topic: topic, partition: $0) && !isRackLocal(from, topic: topic, partition: $0)
+        }
+            ?? partitions.lastIndex { isRackLocal(to, topic: topic, partition: $0) }
+            ?? partitions.lastIndex { !isRackLocal(from, topic: topic, partition: $0) }
     }
 }

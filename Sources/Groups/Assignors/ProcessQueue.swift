@@ -1,7 +1,7 @@
-// The processes of a streams group, the one with the least load first.
+// A priority queue of a streams group's processes, least loaded first.
 //
-// Rule: of equal ones the same comes first as in Kafka, so that both give the same tasks to the same members. There the order of a hash
-// table decides, and then the moves of a binary heap that leaves equal entries where they are.
+// Ties break as in Kafka, so that both brokers assign the same tasks to the same members. In Kafka, the order results
+// from hash table iteration, followed by a binary heap that does not move equal entries.
 
 struct ProcessQueue {
     private var entries: [(process: Int, load: Double)] = []
@@ -10,8 +10,9 @@ struct ProcessQueue {
 
     mutating func pop() -> Int? { entries.popFromHeap { $0.load < $1.load }?.process }
 
-    /// Sorts `items` as a hash table of Java with this initial capacity lists their keys. Those of one bucket keep their order.
-    static func inTableOrder(_ items: [Int], capacity: Int, by key: (Int) -> String) -> [Int] {
+    /// Sorts `items` in the iteration order of a Java hash table with this initial capacity. Items in one bucket keep
+    /// their order.
+    static func inJavaHashOrder(_ items: [Int], capacity: Int, by key: (Int) -> String) -> [Int] {
         var buckets: UInt32 = 1
         while buckets < capacity || 3 * Int(buckets) < 4 * items.count { buckets *= 2 }
         let places = items.map { item in

@@ -1,74 +1,83 @@
-// The range assignor: each subscriber gets a range of consecutive partitions of each topic; the first subscribers get one more if
-// the number is not divisible. So members with the same subscription get the same partition numbers of each topic, which joins
-// need.
+// The range assignor: each subscriber gets consecutive partitions of each topic, and the first subscribers get one more
+// if there is a remainder. Members with the same subscription get the same partition numbers of each topic, which joins
+// require.
 //
-// Rule: as in Kafka since 4.0, the present assignment does not matter, since to keep it would break the ranges. Static members
-// are ordered by instance id, so that a restart moves nothing.
+// As in Kafka since 4.0, the current assignment is ignored, because keeping it would break the ranges. Static members
+// are ordered by instance ID, so a restart moves no partitions.
 //
-// Racks break ranges if that brings partitions nearer to their members (KIP-881). Each member still gets the same number of
-// partitions of each topic, and topics with the same subscribers and the same number of partitions are still divided alike.
+// Ranges are broken up if that makes more partitions rack-local (KIP-881). Each member still gets the same number of
+// partitions of each topic, and topics with the same subscribers and partition count stay co-partitioned.
 
 enum RangeAssignment {
-    /// The key of topics that are divided alike.
-    private struct Division: Hashable {
-        var readers: [Int]
+    /// Identifies a set of topics that must be assigned identically.
+    private struct CopartitionKey: Hashable {
+        var subscribers: [Int]
         var partitionCount: Int
     }
 
     static func solve(_ problem: AssignmentProblem) -> [TopicAssignment] {
         var order = [Int](repeating: 0, count: problem.members.count)
-        for (rank, position) in problem.members.indices.sorted(by: { isBefore(problem, $0, $1) }).enumerated() {
+        for (rank, position) in problem.members.indices.sorted(by: { isBefore(problem, left: $0, right: $1) })
+            .enumerated()
+        {
             order[position] = rank
         }
         var owners = PartitionOwners(problem)
         let racks = PartitionRacks(problem)
-        var alike: [Division: [Int]] = [:]
-        for (topic, readers) in problem.readers().enumerated() where !readers.isEmpty {
+        var copartitioned: [CopartitionKey: [Int]] = [:]
+        for (topic, subscribers) in problem.subscribers().enumerated() where !subscribers.isEmpty {
             let count = problem.topics[topic].partitionCount
-            if racks != nil { alike[Division(readers: readers, partitionCount: count), default: []].append(topic) }
-            let (share, more) = count.quotientAndRemainder(dividingBy: readers.count)
+            if racks != nil {
+                copartitioned[CopartitionKey(subscribers: subscribers, partitionCount: count), default: []].append(
+                    topic)
+            }
+            let (share, more) = count.quotientAndRemainder(dividingBy: subscribers.count)
             var next = 0
-            for (rank, member) in readers.sorted(by: { order[$0] < order[$1] }).enumerated() {
+            for (rank, member) in subscribers.sorted(by: { order[$0] < order[$1] }).enumerated() {
                 let end = next + share + (rank < more ? 1 : 0)
-                for partition in next..<end { owners.give(topic, partition, to: member) }
+                for partition in next..<end { owners.assign(topic, partition: partition, to: member) }
                 next = end
             }
         }
-        // The order of the dictionary does not matter: no topic has two divisions.
-        if let racks { for topics in alike.values { bringNear(topics, racks, &owners) } }
+        // Dictionary order does not matter, because each topic is in only one set.
+        if let racks {
+            for topics in copartitioned.values { improveRackLocality(topics, racks: racks, owners: &owners) }
+        }
         return owners.assignments(problem)
     }
 
-    /// Divides these topics again, so that as many partitions as possible are near their members in all of them.
-    private static func bringNear(_ topics: [Int], _ racks: PartitionRacks, _ owners: inout PartitionOwners) {
-        let runs = owners.owners[topics[0]]
-        var room = runs.reduce(into: [Int](repeating: 0, count: racks.members.count)) { $0[$1] += 1 }
-        let partitions = runs.enumerated().map { partition, holder in
+    /// Reassigns co-partitioned topics so that as many partitions as possible are rack-local in all of them.
+    private static func improveRackLocality(_ topics: [Int], racks: PartitionRacks, owners: inout PartitionOwners) {
+        let rangeOwners = owners.owners[topics[0]]
+        var capacity = rangeOwners.reduce(into: [Int](repeating: 0, count: racks.members.count)) { $0[$1] += 1 }
+        let partitions = rangeOwners.enumerated().map { partition, holder in
             let common = racks.partitions[topics[0]][partition].filter { rack in
                 topics.allSatisfy { racks.partitions[$0][partition].contains(rack) }
             }
-            return NearPlacement.Partition(racks: common, holder: holder)
+            return RackAwarePlacement.Partition(racks: common, currentOwner: holder)
         }
-        var divided = NearPlacement(partitions, racks, quotas: room, extras: 0, keeps: false).owners
-        for member in divided where member != PartitionOwners.nobody { room[member] -= 1 }
-        // A partition that is near no member stays in its range if there is room, and else goes to a member with room.
-        for (partition, holder) in runs.enumerated()
-        where divided[partition] == PartitionOwners.nobody && room[holder] > 0 {
+        var divided = RackAwarePlacement(partitions, racks: racks, quotas: capacity, extras: 0, isSticky: false).owners
+        for member in divided where member != PartitionOwners.unassigned { capacity[member] -= 1 }
+        // A partition without a rack-local owner stays in its range if that member has capacity, and otherwise goes to
+        // any member that has.
+        for (partition, holder) in rangeOwners.enumerated()
+        where divided[partition] == PartitionOwners.unassigned && capacity[holder] > 0 {
             divided[partition] = holder
-            room[holder] -= 1
+            capacity[holder] -= 1
         }
-        var left = room.indices.flatMap { [Int](repeating: $0, count: room[$0]) }[...]
-        for partition in divided.indices where divided[partition] == PartitionOwners.nobody {
+        var left = capacity.indices.flatMap { [Int](repeating: $0, count: capacity[$0]) }[...]
+        for partition in divided.indices where divided[partition] == PartitionOwners.unassigned {
             divided[partition] = left.removeFirst()
         }
         for topic in topics {
-            for (partition, member) in divided.enumerated() { owners.give(topic, partition, to: member) }
+            for (partition, member) in divided.enumerated() { owners.assign(topic, partition: partition, to: member) }
         }
     }
 
-    /// The order of members: static ones by instance id, then the others by member id.
-    private static func isBefore(_ problem: AssignmentProblem, _ left: Int, _ right: Int) -> Bool {
-        let (a, b) = (problem.members[left], problem.members[right])
+    /// The order of members: static ones by instance ID, then the others by member ID.
+    private static func isBefore(_ problem: AssignmentProblem, left: Int, right: Int) -> Bool {
+        let a = problem.members[left]
+        let b = problem.members[right]
         switch (a.instanceId, b.instanceId) {
         case (let a?, let b?): return (a, left) < (b, right)
         case (_?, nil): return true

@@ -1,20 +1,24 @@
-// The assignor of streams groups, with the results of Kafka's "sticky".
+// The task assignor for streams groups. It gives the same results as Kafka's sticky task assignor.
 //
-// Rule: an active task stays with its member while that has less than its share. Else it goes to a member that has its state, and else to
-// the process with the least load. Standbys follow in the same way, each to a process that does not have the task yet. The load of a
-// process is its number of tasks for each member.
+// An active task stays with its member while the member is below its quota. Otherwise it goes to a member that has the
+// task's state, or else to the least loaded process. Standby tasks are placed in the same way, each on a process that
+// does not have the task yet. A process's load is its number of tasks per member.
 
 package struct StickyAssignment {
     package struct Member {
         var id: String
         var process: String
-        /// The tasks that it has now.
+        /// The member's current tasks.
         var tasks: Tasks
-        /// How far its copies of states have come. After a restart they are on its disk, though it has no task.
+        /// The offsets of the member's local state stores. After a restart, a member can have state on disk for tasks
+        /// that it does not own.
         var offsets: [TaskId: Int64]
 
         package init(id: String, process: String, tasks: Tasks, offsets: [TaskId: Int64] = [:]) {
-            (self.id, self.process, self.tasks, self.offsets) = (id, process, tasks, offsets)
+            self.id = id
+            self.process = process
+            self.tasks = tasks
+            self.offsets = offsets
         }
     }
 
@@ -24,13 +28,15 @@ package struct StickyAssignment {
         var hasState: Bool
 
         package init(id: String, taskCount: Int, hasState: Bool) {
-            (self.id, self.taskCount, self.hasState) = (id, taskCount, hasState)
+            self.id = id
+            self.taskCount = taskCount
+            self.hasState = hasState
         }
 
-        fileprivate var tasks: [TaskId] { (0..<Int32(clamping: taskCount)).map { TaskId(id, $0) } }
+        fileprivate var tasks: [TaskId] { (0..<Int32(clamping: taskCount)).map { TaskId(id, partition: $0) } }
     }
 
-    /// The share of a member: the tasks of those that are not full, divided among them and rounded up.
+    /// The per-member task quota: the remaining tasks divided by the members that are not full yet, rounded up.
     private struct Quota {
         var tasks: Int
         var members: Int
@@ -39,7 +45,10 @@ package struct StickyAssignment {
 
         /// Records that a member has got a task, and has `count` now.
         mutating func record(_ count: Int) {
-            if count == share { (tasks, members) = (tasks - count, members - 1) }
+            if count == share {
+                tasks -= count
+                members -= 1
+            }
         }
     }
 
@@ -53,12 +62,13 @@ package struct StickyAssignment {
     private var placed: [TaskId: [Int]] = [:]
     private var formerActive: [TaskId: Int] = [:]
     /// The members with a copy of each task's state: standbys before others, and the most advanced copy first.
-    private var copies: [TaskId: [Int]] = [:]
+    private var stateHolders: [TaskId: [Int]] = [:]
     private var activeQuota: Quota
     private var totalQuota: Quota
 
     package init(members: [Member], subtopologies: [Subtopology], standbyCount: Int) {
-        let (all, stateful) = (subtopologies.flatMap(\.tasks), subtopologies.filter(\.hasState).flatMap(\.tasks))
+        let all = subtopologies.flatMap(\.tasks)
+        let stateful = subtopologies.filter(\.hasState).flatMap(\.tasks)
         targets = members.map { _ in [:] }
         processOf = members.map { _ in 0 }
         activeQuota = Quota(tasks: all.count, members: members.count)
@@ -78,8 +88,10 @@ package struct StickyAssignment {
         let positions = members.indices.sorted { members[$0].id > members[$1].id }
         let byProcess = Dictionary(grouping: positions) { members[$0].process }
         let firsts = positions.filter { byProcess[members[$0].process]?.first == $0 }
-        for first in ProcessQueue.inTableOrder(firsts, capacity: members.count, by: { members[$0].process }) {
-            let own = ProcessQueue.inTableOrder(byProcess[members[first].process] ?? [], capacity: 16) { members[$0].id }
+        for first in ProcessQueue.inJavaHashOrder(firsts, capacity: members.count, by: { members[$0].process }) {
+            let own = ProcessQueue.inJavaHashOrder(byProcess[members[first].process] ?? [], capacity: 16) {
+                members[$0].id
+            }
             for member in own { processOf[member] = processes.count }
             processes.append(own)
         }
@@ -88,26 +100,33 @@ package struct StickyAssignment {
 
     private mutating func findFormerTasks(_ members: [Member]) {
         var ranked: [TaskId: [(isStandby: Int, offset: Int64, member: Int)]] = [:]
-        for position in ProcessQueue.inTableOrder(Array(members.indices), capacity: 16, by: { members[$0].id }) {
+        for position in ProcessQueue.inJavaHashOrder(Array(members.indices), capacity: 16, by: { members[$0].id }) {
             let member = members[position]
             for task in Set(member.tasks.keys).union(member.offsets.keys) {
                 let role = member.tasks[task]
                 if role == .active { formerActive[task] = position }
                 guard role != .active || member.offsets[task] != nil else { continue }
-                ranked[task, default: []].append((role == nil || role == .active ? 0 : 1, member.offsets[task] ?? 0, position))
+                ranked[task, default: []].append(
+                    (role == nil || role == .active ? 0 : 1, member.offsets[task] ?? 0, position))
             }
         }
-        copies = ranked.mapValues { $0.sorted { ($0.isStandby, $0.offset) > ($1.isStandby, $1.offset) }.map(\.member) }
+        stateHolders = ranked.mapValues {
+            $0.sorted { ($0.isStandby, $0.offset) > ($1.isStandby, $1.offset) }.map(\.member)
+        }
     }
 
     private mutating func assignActive(_ tasks: [TaskId]) {
         for task in tasks {
-            if let member = formerActive[task], targets[member].count < activeQuota.share { give(task, .active, to: member) }
+            if let member = formerActive[task], targets[member].count < activeQuota.share {
+                assign(task, role: .active, to: member)
+            }
         }
         for task in tasks where placed[task] == nil {
-            if let member = bestCopy(of: task), targets[member].count < activeQuota.share { give(task, .active, to: member) }
+            if let member = bestStateHolder(of: task), targets[member].count < activeQuota.share {
+                assign(task, role: .active, to: member)
+            }
         }
-        spread(tasks.filter { placed[$0] == nil }.sorted(), .active)
+        spread(tasks.filter { placed[$0] == nil }.sorted(), role: .active)
     }
 
     private mutating func assignStandbys(_ tasks: [TaskId], count: Int) {
@@ -115,22 +134,23 @@ package struct StickyAssignment {
         for task in tasks {
             var missing = count
             while missing > 0 {
-                let former = formerActive[task].flatMap { has(processOf[$0], task) ? nil : $0 }
+                let former = formerActive[task].flatMap { has(processOf[$0], task: task) ? nil : $0 }
                 guard
-                    let member = [former, bestCopy(of: task)].compactMap(\.self).first(where: {
+                    let member = [former, bestStateHolder(of: task)].compactMap(\.self).first(where: {
                         targets[$0].count < totalQuota.share
                     })
                 else { break }
-                give(task, .standby, to: member)
+                assign(task, role: .standby, to: member)
                 missing -= 1
             }
             rest += Array(repeating: task, count: max(0, missing))
         }
-        spread(rest.sorted(by: >), .standby)
+        spread(rest.sorted(by: >), role: .standby)
     }
 
-    /// Gives each task to the process with the least load that does not have it, and there to the member with the fewest tasks.
-    private mutating func spread(_ tasks: [TaskId], _ role: TaskRole) {
+    /// Gives each task to the process with the least load that does not have it, and there to the member with the
+    /// fewest tasks.
+    private mutating func spread(_ tasks: [TaskId], role: TaskRole) {
         var queue = ProcessQueue()
         for process in processes.indices { queue.push(process, load: load(of: process)) }
         var heaps = processes.map { own in MemberHeap(own.enumerated().map { (targets[$0.element].count, $0.offset) }) }
@@ -138,29 +158,33 @@ package struct StickyAssignment {
             var taken: [Int] = []
             while let process = queue.pop() {
                 taken.append(process)
-                guard !has(process, task), let least = heaps[process].pop() else { continue }
-                give(task, role, to: processes[process][least.member])
-                heaps[process].push(least.load + 1, least.member)
+                guard !has(process, task: task), let least = heaps[process].pop() else { continue }
+                assign(task, role: role, to: processes[process][least.member])
+                heaps[process].push(least.load + 1, member: least.member)
                 break
             }
             for process in taken.reversed() { queue.push(process, load: load(of: process)) }
         }
     }
 
-    /// The first member with a copy of the state whose process does not have the task, unless a later one has less load.
-    private func bestCopy(of task: TaskId) -> Int? {
-        (copies[task] ?? []).filter { !has(processOf[$0], task) }.reduce(nil) { best, member in
+    /// The first member with a copy of the state whose process does not have the task, unless a later one has less
+    /// load.
+    private func bestStateHolder(of task: TaskId) -> Int? {
+        (stateHolders[task] ?? []).filter { !has(processOf[$0], task: task) }.reduce(nil) { best, member in
             guard let best else { return member }
-            let hasLess = load(of: processOf[member]) < load(of: processOf[best]) && targets[member].count < targets[best].count
+            let hasLess =
+                load(of: processOf[member]) < load(of: processOf[best]) && targets[member].count < targets[best].count
             return hasLess ? member : best
         }
     }
 
-    private func has(_ process: Int, _ task: TaskId) -> Bool { placed[task]?.contains(process) ?? false }
+    private func has(_ process: Int, task: TaskId) -> Bool { placed[task]?.contains(process) ?? false }
 
-    private func load(of process: Int) -> Double { Double(processTaskCounts[process]) / Double(processes[process].count) }
+    private func load(of process: Int) -> Double {
+        Double(processTaskCounts[process]) / Double(processes[process].count)
+    }
 
-    private mutating func give(_ task: TaskId, _ role: TaskRole, to member: Int) {
+    private mutating func assign(_ task: TaskId, role: TaskRole, to member: Int) {
         targets[member][task] = role
         placed[task, default: []].append(processOf[member])
         processTaskCounts[processOf[member]] += 1

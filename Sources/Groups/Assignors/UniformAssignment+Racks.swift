@@ -1,89 +1,94 @@
-// Racks in the uniform assignor: of the balanced assignments it chooses one with many partitions near their members.
+// Rack awareness in the uniform assignor. Among balanced assignments, it prefers one with many rack-local partitions
+// (those with a replica in their owner's rack).
 //
-// Rule: balance comes first. A partition that is near its member moves only for balance. With equal subscriptions the number of
-// near partitions is the maximum; else partitions are exchanged one by one until that helps no more.
+// Balance takes precedence, and a rack-local partition moves only for balance. With homogeneous subscriptions, the
+// number of rack-local partitions is maximal. Otherwise partitions are swapped one at a time until no swap helps.
 
-/// The partitions that are near their members, for equal subscriptions.
-struct NearPartitions {
-    /// The number of near partitions of each member.
+/// The partitions that are rack-local to their owners, for homogeneous subscriptions.
+struct RackLocalPartitions {
+    /// The number of rack-local partitions of each member.
     var loads: [Int]
-    /// Whether each partition is near its member, by topic and partition.
-    var isNear: [[Bool]]
+    /// Indexed by topic, then partition.
+    var isRackLocal: [[Bool]]
 
-    func contains(_ topic: Int, _ partition: Int) -> Bool { isNear[topic][partition] }
+    func contains(_ topic: Int, partition: Int) -> Bool { isRackLocal[topic][partition] }
 }
 
 extension UniformAssignment {
-    /// Assigns as many partitions as balance allows to members near them. The others keep their owners, so members may have too
-    /// many afterwards.
-    static func bringNear(
-        _ problem: AssignmentProblem, _ racks: PartitionRacks, _ owners: inout PartitionOwners
-    ) -> NearPartitions {
+    /// Makes as many partitions rack-local as balance allows. The rest keep their owners, so members may exceed their
+    /// quota afterward.
+    static func improveRackLocality(
+        _ problem: AssignmentProblem, racks: PartitionRacks, owners: inout PartitionOwners
+    ) -> RackLocalPartitions {
         let all = problem.members[0].topics.flatMap { topic in
             (0..<problem.topics[topic].partitionCount).map { (topic: topic, partition: $0) }
         }
         let (quota, extras) = quota(problem)
-        let placement = NearPlacement(
+        let placement = RackAwarePlacement(
             all.map {
-                .init(racks: racks.partitions[$0.topic][$0.partition], holder: owners.owners[$0.topic][$0.partition])
+                .init(
+                    racks: racks.partitions[$0.topic][$0.partition], currentOwner: owners.owners[$0.topic][$0.partition]
+                )
             },
-            racks, quotas: [Int](repeating: quota, count: problem.members.count), extras: extras, keeps: true)
-        var near = NearPartitions(
+            racks: racks, quotas: [Int](repeating: quota, count: problem.members.count), extras: extras, isSticky: true)
+        var local = RackLocalPartitions(
             loads: placement.loads,
-            isNear: problem.topics.map { [Bool](repeating: false, count: $0.partitionCount) })
-        for (item, owner) in zip(all, placement.owners) where owner != PartitionOwners.nobody {
-            owners.give(item.topic, item.partition, to: owner)
-            near.isNear[item.topic][item.partition] = true
+            isRackLocal: problem.topics.map { [Bool](repeating: false, count: $0.partitionCount) })
+        for (item, owner) in zip(all, placement.owners) where owner != PartitionOwners.unassigned {
+            owners.assign(item.topic, partition: item.partition, to: owner)
+            local.isRackLocal[item.topic][item.partition] = true
         }
-        return near
+        return local
     }
 
-    /// Assigns free partitions of a topic to the least loaded subscribers near them, if these have fewer than `share`.
-    static func handOutNear(
-        _ topic: Int, _ readers: [Int], _ racks: PartitionRacks, share: Int, _ owners: inout PartitionOwners
+    /// Assigns a topic's unassigned partitions to the least loaded rack-local subscribers that own fewer than `share`.
+    static func distributeRackLocal(
+        _ topic: Int, subscribers: [Int], racks: PartitionRacks, share: Int, owners: inout PartitionOwners
     ) {
         var members = [[(Int, Int)]](repeating: [], count: racks.count)
-        for reader in readers where racks.members[reader] != PartitionRacks.nowhere {
+        for reader in subscribers where racks.members[reader] != PartitionRacks.noRack {
             members[racks.members[reader]].append((owners.loads[reader], reader))
         }
         var heaps = members.map { MemberHeap($0) }
-        for (partition, owner) in owners.owners[topic].enumerated() where owner == PartitionOwners.nobody {
-            let near = racks.partitions[topic][partition].compactMap { rack in
+        for (partition, owner) in owners.owners[topic].enumerated() where owner == PartitionOwners.unassigned {
+            let local = racks.partitions[topic][partition].compactMap { rack in
                 heaps[rack].first.map { ($0.load, $0.member, rack) }
             }
-            guard let (load, member, rack) = near.min(by: <), load < share else { continue }
+            guard let (load, member, rack) = local.min(by: <), load < share else { continue }
             _ = heaps[rack].pop()
-            owners.give(topic, partition, to: member)
-            heaps[rack].push(load + 1, member)
+            owners.assign(topic, partition: partition, to: member)
+            heaps[rack].push(load + 1, member: member)
         }
     }
 
-    /// Brings partitions nearer to their members without a change of the balance, for different subscriptions: a partition moves
-    /// to a member that has one less, or is exchanged for another one that is not near either. Returns whether any moved.
+    /// Improves rack locality for heterogeneous subscriptions without changing the balance. A partition moves to a
+    /// member that owns one fewer, or is swapped with another non-local partition. Returns whether any moved.
     static func exchange(
-        _ problem: AssignmentProblem, _ readers: [[Int]], _ racks: PartitionRacks, _ owners: inout PartitionOwners
+        _ problem: AssignmentProblem, subscribers: [[Int]], racks: PartitionRacks, owners: inout PartitionOwners
     ) -> Bool {
-        var far = [[(topic: Int, partition: Int)]](repeating: [], count: problem.members.count)
+        var nonLocal = [[(topic: Int, partition: Int)]](repeating: [], count: problem.members.count)
         for (topic, partitions) in owners.owners.enumerated() {
-            for (partition, owner) in partitions.enumerated() where owner != PartitionOwners.nobody {
-                if !racks.isNear(owner, topic, partition) { far[owner].append((topic, partition)) }
+            for (partition, owner) in partitions.enumerated() where owner != PartitionOwners.unassigned {
+                if !racks.isRackLocal(owner, topic: topic, partition: partition) {
+                    nonLocal[owner].append((topic, partition))
+                }
             }
         }
         var moved = false
-        for from in far.indices {
-            for (topic, partition) in far[from] where !racks.partitions[topic][partition].isEmpty {
+        for from in nonLocal.indices {
+            for (topic, partition) in nonLocal[from] where !racks.partitions[topic][partition].isEmpty {
                 // It may have been exchanged meanwhile.
                 guard owners.owners[topic][partition] == from else { continue }
-                for to in readers[topic] where racks.isNear(to, topic, partition) {
+                for to in subscribers[topic] where racks.isRackLocal(to, topic: topic, partition: partition) {
                     if owners.loads[to] >= owners.loads[from] {
-                        let exchanged = far[to].firstIndex { topic, partition in
-                            owners.owners[topic][partition] == to && problem.members[from].topics.hasSorted(topic)
+                        let exchanged = nonLocal[to].firstIndex { topic, partition in
+                            owners.owners[topic][partition] == to && problem.members[from].topics.sortedContains(topic)
                         }
                         guard let index = exchanged else { continue }
-                        let other = far[to].remove(at: index)
-                        owners.give(other.topic, other.partition, to: from)
+                        let other = nonLocal[to].remove(at: index)
+                        owners.assign(other.topic, partition: other.partition, to: from)
                     }
-                    owners.give(topic, partition, to: to)
+                    owners.assign(topic, partition: partition, to: to)
                     moved = true
                     break
                 }

@@ -1,71 +1,76 @@
-// The uniform assignor: all members get the same number of partitions, as far as their subscriptions allow it, and keep their
-// partitions as far as balance allows it.
+// The uniform assignor: all members get the same number of partitions, as far as their subscriptions allow it, and keep
+// their partitions as far as balance allows it.
 //
-// With equal subscriptions the balance is exact, and as few partitions as possible move. Else partitions move from loaded to less
-// loaded subscribers until no single move helps, or after `passLimit` passes. Then, unless racks matter, partitions move in
-// cycles, until the balance is the best possible and no partition has moved without need (`PartitionBalance`). Racks are in
-// `UniformAssignment+Racks`.
+// With equal subscriptions the balance is exact, and as few partitions as possible move. Otherwise partitions move from
+// loaded to less loaded subscribers until no single move helps, or after `passLimit` passes. Then, unless racks matter,
+// partitions move in cycles, until the balance is the best possible and no partition has moved without need
+// (`PartitionBalance`). Racks are in `UniformAssignment+Racks`.
 
 import Basics
 
 enum UniformAssignment {
-    /// The most passes over all topics, for different subscriptions. Most groups need two. Chains of overlapping subscriptions
-    /// need more; for these the balance after so many passes is good enough.
+    /// The maximum number of passes over all topics, for different subscriptions. Most groups need two. Chains of
+    /// overlapping subscriptions need more; for these the balance after so many passes is good enough.
     static let passLimit = 64
 
     static func solve(_ problem: AssignmentProblem) -> [TopicAssignment] {
         guard !problem.members.isEmpty else { return [] }
         var owners = PartitionOwners(problem)
-        keep(problem, &owners)
+        retainCurrentAssignment(problem, owners: &owners)
         let kept = owners.owners
         let racks = PartitionRacks(problem)
         if problem.isHomogeneous {
-            let near = racks.map { bringNear(problem, $0, &owners) }
-            level(problem, near, &owners)
+            let rackLocal = racks.map { improveRackLocality(problem, racks: $0, owners: &owners) }
+            balanceHomogeneous(problem, rackLocal: rackLocal, owners: &owners)
         } else {
-            let readers = problem.readers()
-            let order = topicOrder(problem, readers)
+            let subscribers = problem.subscribers()
+            let order = topicOrder(problem, subscribers: subscribers)
             let partitionCount = problem.topics.reduce(0) { $0 + $1.partitionCount }
             let share = (partitionCount + problem.members.count - 1) / problem.members.count
             for topic in order {
-                if let racks { handOutNear(topic, readers[topic], racks, share: share, &owners) }
-                handOut(topic, readers[topic], &owners)
+                if let racks {
+                    distributeRackLocal(
+                        topic, subscribers: subscribers[topic], racks: racks, share: share, owners: &owners)
+                }
+                distributeUnassigned(topic, subscribers: subscribers[topic], owners: &owners)
             }
             for _ in 0..<passLimit {
                 let moved = order.reduce(false) { moved, topic in
-                    balance(topic, readers[topic], racks, &owners) || moved
+                    balance(topic, subscribers: subscribers[topic], racks: racks, owners: &owners) || moved
                 }
                 if moved { continue }
-                guard let racks, exchange(problem, readers, racks, &owners) else { break }
+                guard let racks, exchange(problem, subscribers: subscribers, racks: racks, owners: &owners) else {
+                    break
+                }
             }
-            if racks == nil { assignBalanced(problem, kept, readers, &owners) }
+            if racks == nil { assignBalanced(problem, kept: kept, subscribers: subscribers, owners: &owners) }
         }
         return owners.assignments(problem)
     }
 
     private static func assignBalanced(
-        _ problem: AssignmentProblem, _ kept: [[Int]], _ readers: [[Int]], _ owners: inout PartitionOwners
+        _ problem: AssignmentProblem, kept: [[Int]], subscribers: [[Int]], owners: inout PartitionOwners
     ) {
         var balance = PartitionBalance(
-            owners: owners.owners, formerOwners: kept, subscribers: readers, memberCount: problem.members.count)
+            owners: owners.owners, formerOwners: kept, subscribers: subscribers, memberCount: problem.members.count)
         balance.rebalance()
         for (topic, partitions) in balance.owners.enumerated() {
             for (partition, owner) in partitions.enumerated() where owners.owners[topic][partition] != owner {
-                owners.give(topic, partition, to: owner)
+                owners.assign(topic, partition: partition, to: owner)
             }
         }
     }
 
     /// Keeps the partitions of each member whose topics it still subscribes to.
-    private static func keep(_ problem: AssignmentProblem, _ owners: inout PartitionOwners) {
+    private static func retainCurrentAssignment(_ problem: AssignmentProblem, owners: inout PartitionOwners) {
         var positions: [TopicAssignment.Key: Int] = [:]
         for (position, topic) in problem.topics.enumerated() { positions[topic.id] = position }
         for (position, member) in problem.members.enumerated() {
             for (id, partitions) in member.current {
-                guard let topic = positions[id], member.topics.hasSorted(topic) else { continue }
+                guard let topic = positions[id], member.topics.sortedContains(topic) else { continue }
                 for partition in partitions.map(Int.init) where owners.owners[topic].indices.contains(partition) {
-                    if owners.owners[topic][partition] == PartitionOwners.nobody {
-                        owners.give(topic, partition, to: position)
+                    if owners.owners[topic][partition] == PartitionOwners.unassigned {
+                        owners.assign(topic, partition: partition, to: position)
                     }
                 }
             }
@@ -79,16 +84,17 @@ enum UniformAssignment {
         return (quota, extras)
     }
 
-    /// Balances the members, for equal subscriptions: each gets the same number of partitions, and some get one more. Members
-    /// that have one more already keep it, first those with many near partitions, which stay.
-    private static func level(
-        _ problem: AssignmentProblem, _ near: NearPartitions?, _ owners: inout PartitionOwners
+    /// Balances members with homogeneous subscriptions: each gets the quota, and some get one extra. Members that
+    /// already have an extra partition keep it, starting with those whose rack-local partitions exceed the quota.
+    /// Rack-local partitions do not move.
+    private static func balanceHomogeneous(
+        _ problem: AssignmentProblem, rackLocal: RackLocalPartitions?, owners: inout PartitionOwners
     ) {
         let read = problem.members[0].topics
         var (quota, extras) = quota(problem)
         var limits = [Int](repeating: quota, count: problem.members.count)
         let everybody = [Int](repeating: quota + 1, count: limits.count)
-        for loads in [near?.loads ?? owners.loads, owners.loads, everybody] {
+        for loads in [rackLocal?.loads ?? owners.loads, owners.loads, everybody] {
             for member in limits.indices where extras > 0 && limits[member] == quota && loads[member] > quota {
                 limits[member] = quota + 1
                 extras -= 1
@@ -99,77 +105,80 @@ enum UniformAssignment {
         for topic in read.reversed() {
             for partition in owners.owners[topic].indices.reversed() {
                 let owner = owners.owners[topic][partition]
-                if owner != PartitionOwners.nobody {
-                    guard owners.loads[owner] > limits[owner], near?.contains(topic, partition) != true else {
+                if owner != PartitionOwners.unassigned {
+                    guard owners.loads[owner] > limits[owner], rackLocal?.contains(topic, partition: partition) != true
+                    else {
                         continue
                     }
-                    owners.give(topic, partition, to: PartitionOwners.nobody)
+                    owners.assign(topic, partition: partition, to: PartitionOwners.unassigned)
                 }
                 free.append((topic, partition))
             }
         }
         for member in limits.indices {
             while owners.loads[member] < limits[member], let next = free.popLast() {
-                owners.give(next.topic, next.partition, to: member)
+                owners.assign(next.topic, partition: next.partition, to: member)
             }
         }
     }
 
-    /// Returns the topics in the order of assignment: those with many partitions for few subscribers first, since they leave the
-    /// least choice.
-    private static func topicOrder(_ problem: AssignmentProblem, _ readers: [[Int]]) -> [Int] {
-        readers.indices.filter { !readers[$0].isEmpty }.sorted { left, right in
-            let leftWeight = problem.topics[left].partitionCount * readers[right].count
-            let rightWeight = problem.topics[right].partitionCount * readers[left].count
+    /// Returns the topics in the order of assignment: those with many partitions for few subscribers first, since they
+    /// leave the least choice.
+    private static func topicOrder(_ problem: AssignmentProblem, subscribers: [[Int]]) -> [Int] {
+        subscribers.indices.filter { !subscribers[$0].isEmpty }.sorted { left, right in
+            let leftWeight = problem.topics[left].partitionCount * subscribers[right].count
+            let rightWeight = problem.topics[right].partitionCount * subscribers[left].count
             if leftWeight != rightWeight { return leftWeight > rightWeight }
-            return (readers[left].count, left) < (readers[right].count, right)
+            return (subscribers[left].count, left) < (subscribers[right].count, right)
         }
     }
 
     /// Assigns each free partition of a topic to its least loaded subscriber.
-    private static func handOut(_ topic: Int, _ readers: [Int], _ owners: inout PartitionOwners) {
-        let free = owners.owners[topic].indices.filter { owners.owners[topic][$0] == PartitionOwners.nobody }
+    private static func distributeUnassigned(_ topic: Int, subscribers: [Int], owners: inout PartitionOwners) {
+        let free = owners.owners[topic].indices.filter { owners.owners[topic][$0] == PartitionOwners.unassigned }
         if free.isEmpty { return }
-        var heap = MemberHeap(readers.map { (owners.loads[$0], $0) })
+        var heap = MemberHeap(subscribers.map { (owners.loads[$0], $0) })
         for partition in free {
             guard let member = heap.pop()?.member else { return }
-            owners.give(topic, partition, to: member)
-            heap.push(owners.loads[member], member)
+            owners.assign(topic, partition: partition, to: member)
+            heap.push(owners.loads[member], member: member)
         }
     }
 
     /// Moves partitions of one topic from its most to its least loaded subscribers. Returns whether any moved.
     private static func balance(
-        _ topic: Int, _ readers: [Int], _ racks: PartitionRacks?, _ owners: inout PartitionOwners
+        _ topic: Int, subscribers: [Int], racks: PartitionRacks?, owners: inout PartitionOwners
     ) -> Bool {
         var held: [Int: [Int]] = [:]
         for (partition, owner) in owners.owners[topic].enumerated() { held[owner, default: []].append(partition) }
-        let least = readers.reduce(Int.max) { min($0, owners.loads[$1]) }
-        guard readers.contains(where: { held[$0] != nil && owners.loads[$0] > least + 1 }) else { return false }
-        var light = MemberHeap(readers.map { (owners.loads[$0], $0) })
-        var heavy = MemberHeap(readers.filter { held[$0] != nil }.map { (-owners.loads[$0], $0) })
+        let least = subscribers.reduce(Int.max) { min($0, owners.loads[$1]) }
+        guard subscribers.contains(where: { held[$0] != nil && owners.loads[$0] > least + 1 }) else { return false }
+        var light = MemberHeap(subscribers.map { (owners.loads[$0], $0) })
+        var heavy = MemberHeap(subscribers.filter { held[$0] != nil }.map { (-owners.loads[$0], $0) })
         var moved = false
         while let from = heavy.pop(), let to = light.pop() {
-            // An entry may be from before a move; it is corrected when it reaches the top.
+            // Heap entries go stale after a move and are corrected when they reach the top.
             if -from.load != owners.loads[from.member] || to.load != owners.loads[to.member] {
-                if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], from.member) }
-                light.push(owners.loads[to.member], to.member)
+                if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], member: from.member) }
+                light.push(owners.loads[to.member], member: to.member)
                 continue
             }
             guard owners.loads[from.member] > owners.loads[to.member] + 1 else { break }
-            let nearer = racks.flatMap { $0.best(of: held[from.member] ?? [], topic, from: from.member, to: to.member) }
+            let nearer = racks.flatMap {
+                $0.best(of: held[from.member] ?? [], topic: topic, from: from.member, to: to.member)
+            }
             guard let partition = nearer.map({ held[from.member]?.remove(at: $0) }) ?? held[from.member]?.popLast()
             else {
-                light.push(to.load, to.member)
+                light.push(to.load, member: to.member)
                 continue
             }
             let hadNone = held[to.member, default: []].isEmpty
             held[to.member, default: []].append(partition)
-            owners.give(topic, partition, to: to.member)
+            owners.assign(topic, partition: partition, to: to.member)
             moved = true
-            if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], from.member) }
-            if hadNone { heavy.push(-owners.loads[to.member], to.member) }
-            light.push(owners.loads[to.member], to.member)
+            if held[from.member]?.isEmpty == false { heavy.push(-owners.loads[from.member], member: from.member) }
+            if hadNone { heavy.push(-owners.loads[to.member], member: to.member) }
+            light.push(owners.loads[to.member], member: to.member)
         }
         return moved
     }
@@ -187,7 +196,7 @@ struct MemberHeap {
         self.entries.sort { ($0.load, $0.member) < ($1.load, $1.member) }
     }
 
-    mutating func push(_ load: Int, _ member: Int) { entries.pushToHeap((load, member), by: <) }
+    mutating func push(_ load: Int, member: Int) { entries.pushToHeap((load, member), by: <) }
 
     mutating func pop() -> (load: Int, member: Int)? { entries.popFromHeap(by: <) }
 }

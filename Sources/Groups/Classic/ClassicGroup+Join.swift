@@ -1,5 +1,5 @@
-// JoinGroup in a classic group: for new, known and static members (KIP-345), in each state of the group. A new dynamic member
-// first gets a member id, and joins with it (KIP-394).
+// JoinGroup in a classic group: for new, known and static members (KIP-345), in each state of the group. A new dynamic
+// member first gets a member ID, and joins with it (KIP-394).
 
 import Basics
 import Bytes
@@ -8,7 +8,7 @@ package import WireProtocol
 
 extension JoinGroupResponse {
     /// A response with an error.
-    package static func error(_ memberId: String, _ code: ErrorCode) -> JoinGroupResponse {
+    package static func error(_ memberId: String, code: ErrorCode) -> JoinGroupResponse {
         JoinGroupResponse {
             $0.memberId = memberId
             $0.errorCode = code
@@ -18,37 +18,37 @@ extension JoinGroupResponse {
 }
 
 extension ClassicGroup {
-    /// The first version in which a new member gets MEMBER_ID_REQUIRED with its id, and joins with it.
+    /// The first version in which a new member gets MEMBER_ID_REQUIRED with its ID, and joins with it.
     static let firstVersionRequiringMemberId: Int16 = 4
     /// The first version in which the response can tell the leader to skip the assignment (KIP-814).
     private static let firstVersionWithSkipAssignment: Int16 = 9
 
-    /// Decides a JoinGroup request. The response may come much later.
+    /// Handles a JoinGroup request. The response may be deferred until the join phase ends.
     package mutating func join(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
-        _ result: inout GroupResult
+        _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, context: GroupContext,
+        result: inout GroupResult
     ) {
         let memberId = request.memberId
-        if !accepts(memberId, context) {
+        if !accepts(memberId, context: context) {
             remove(memberId)
-            return result.answer(token, .error("", .groupMaxSizeReached))
+            return result.respond(token, reply: .error("", code: .groupMaxSizeReached))
         }
-        guard supports(request.protocolType, request.protocols) else {
-            return result.answer(token, .error(memberId, .inconsistentGroupProtocol))
+        guard supports(request.protocolType, protocols: request.protocols) else {
+            return result.respond(token, reply: .error(memberId, code: .inconsistentGroupProtocol))
         }
         if memberId.isEmpty {
-            joinNew(request, client, token, context, &result)
+            joinNew(request, client: client, token: token, context: context, result: &result)
         } else if pendingMembers.contains(memberId), request.groupInstanceId == nil {
-            add(request, memberId, client, token, context, &result)
+            add(request, memberId: memberId, client: client, token: token, context: context, result: &result)
         } else {
-            rejoin(request, client, token, context, &result)
+            rejoin(request, client: client, token: token, context: context, result: &result)
         }
     }
 
-    /// Whether the group has room.
-    private func accepts(_ memberId: String, _ context: GroupContext) -> Bool {
-        let max = context.settings.sizeMax
-        if memberId.isEmpty, pendingMembers.count >= ClassicGroup.pendingMax { return false }
+    /// Whether the group's size limits admit this member.
+    private func accepts(_ memberId: String, context: GroupContext) -> Bool {
+        let max = context.settings.maxSize
+        if memberId.isEmpty, pendingMembers.count >= ClassicGroup.maxPending { return false }
         switch state {
         case .empty: return true
         case .preparingRebalance: return members[memberId]?.joining != nil || joiningCount < max
@@ -57,89 +57,91 @@ extension ClassicGroup {
     }
 
     private mutating func joinNew(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
-        _ result: inout GroupResult
+        _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, context: GroupContext,
+        result: inout GroupResult
     ) {
         let memberId = "\(request.groupInstanceId ?? client.id)-\(client.newMemberId.hexadecimal)"
         if let instance = request.groupInstanceId {
             guard let old = staticMembers[instance].flatMap({ members[$0] }) else {
-                return add(request, memberId, client, token, context, &result)
+                return add(request, memberId: memberId, client: client, token: token, context: context, result: &result)
             }
-            return replaceStaticMember(old, memberId, request, client, token, context, &result)
+            return replaceStaticMember(
+                old, memberId: memberId, request: request, client: client, token: token, context: context,
+                result: &result)
         }
         guard client.version >= ClassicGroup.firstVersionRequiringMemberId else {
-            return add(request, memberId, client, token, context, &result)
+            return add(request, memberId: memberId, client: client, token: token, context: context, result: &result)
         }
         pendingMembers.insert(memberId)
-        expectHeartbeat(memberId, within: .milliseconds(Int64(request.sessionTimeoutMs)), context.moment)
-        result.answer(token, .error(memberId, .memberIdRequired))
+        expectHeartbeat(memberId, within: .milliseconds(Int64(request.sessionTimeoutMs)), moment: context.moment)
+        result.respond(token, reply: .error(memberId, code: .memberIdRequired))
     }
 
     private mutating func add(
-        _ request: JoinGroupRequest, _ memberId: String, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>,
-        _ context: GroupContext, _ result: inout GroupResult
+        _ request: JoinGroupRequest, memberId: String, client: GroupClient, token: ReplyToken<JoinGroupResponse>,
+        context: GroupContext, result: inout GroupResult
     ) {
         var member = ClassicMember(request, id: memberId, client: client, order: newOrder())
         member.joining = (token, client.version)
         if state == .preparingRebalance, previousState == .empty { hasNewMember = true }
         if members.isEmpty { protocolType = request.protocolType }
         insert(member)
-        recordJoin(of: member, request.reason, context.moment)
-        // The member has no generation yet, so it cannot send heartbeats. If its client gives up, it joins again as another
+        recordJoin(of: member, reason: request.reason, moment: context.moment)
+        // The member has no generation yet, so it cannot send heartbeats. If its client gives up, it rejoins as another
         // member.
-        expectHeartbeat(memberId, within: ClassicGroup.newMemberTimeout, context.moment)
-        rebalanceOrCompleteJoin(context, &result)
+        expectHeartbeat(memberId, within: ClassicGroup.newMemberTimeout, moment: context.moment)
+        rebalanceOrCompleteJoin(context, result: &result)
     }
 
     private mutating func rejoin(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
-        _ result: inout GroupResult
+        _ request: JoinGroupRequest, client: GroupClient, token: ReplyToken<JoinGroupResponse>, context: GroupContext,
+        result: inout GroupResult
     ) {
         let memberId = request.memberId
         if let error = memberError(memberId, instance: request.groupInstanceId) {
-            return result.answer(token, .error(memberId, error))
+            return result.respond(token, reply: .error(memberId, code: error))
         }
-        history.recordHeartbeat(memberId, context.moment)
+        history.recordHeartbeat(memberId, moment: context.moment)
         let isUnchanged = members[memberId].map { request.matches($0) } ?? false
         switch state {
         case .preparingRebalance: break
         // The member has probably lost the response with the generation.
         case .completingRebalance where isUnchanged:
-            return result.answer(token, joined(memberId, asLeader: leader == memberId))
+            return result.respond(token, reply: joinResponse(memberId, asLeader: leader == memberId))
         case .stable where isUnchanged && leader != memberId:
-            return result.answer(token, joined(memberId, asLeader: false))
+            return result.respond(token, reply: joinResponse(memberId, asLeader: false))
         case .completingRebalance, .stable: break
-        case .empty: return result.answer(token, .error(memberId, .unknownMemberId))
+        case .empty: return result.respond(token, reply: .error(memberId, code: .unknownMemberId))
         }
-        recordChange(of: memberId, request, context.moment)
+        recordChange(of: memberId, request: request, moment: context.moment)
         update(memberId, from: request)
-        wait(memberId, token, client, &result)
-        rebalanceOrCompleteJoin(context, &result)
+        parkJoin(memberId, token: token, client: client, result: &result)
+        rebalanceOrCompleteJoin(context, result: &result)
     }
 
     /// Parks the member's JoinGroup. An earlier one that is still parked gets an error.
-    private mutating func wait(
-        _ memberId: String, _ token: ReplyToken<JoinGroupResponse>, _ client: GroupClient, _ result: inout GroupResult
+    private mutating func parkJoin(
+        _ memberId: String, token: ReplyToken<JoinGroupResponse>, client: GroupClient, result: inout GroupResult
     ) {
         if let earlier = members[memberId]?.joining {
-            result.answer(earlier.token, .error(memberId, .rebalanceInProgress))
+            result.respond(earlier.token, reply: .error(memberId, code: .rebalanceInProgress))
         }
         update(memberId) { $0.joining = (token, client.version) }
     }
 
     // MARK: Static members
 
-    /// Replaces a static member that has restarted and has no member id. The old member id is fenced.
+    /// Replaces a static member that has restarted and has no member ID. The old member ID is fenced.
     private mutating func replaceStaticMember(
-        _ old: ClassicMember, _ memberId: String, _ request: JoinGroupRequest, _ client: GroupClient,
-        _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext, _ result: inout GroupResult
+        _ old: ClassicMember, memberId: String, request: JoinGroupRequest, client: GroupClient,
+        token: ReplyToken<JoinGroupResponse>, context: GroupContext, result: inout GroupResult
     ) {
         let formerLeader = leader
         if let joining = old.joining {
-            result.answer(joining.token, .error(old.id, .fencedInstanceId))
+            result.respond(joining.token, reply: .error(old.id, code: .fencedInstanceId))
         }
         if let syncing = old.syncing {
-            result.answer(syncing, SyncGroupResponse { $0.errorCode = .fencedInstanceId })
+            result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = .fencedInstanceId })
         }
         var new = old
         new.id = memberId
@@ -147,47 +149,48 @@ extension ClassicGroup {
         new.syncing = nil
         let wasToSync = pendingSync.contains(old.id)
         replace(old, with: new)
-        history.recordHeartbeat(memberId, context.moment)
-        history.record(.memberJoined, member: memberId, "it replaces the static member \(old.id)", context.moment)
+        history.recordHeartbeat(memberId, moment: context.moment)
+        history.record(
+            .memberJoined, member: memberId, reason: "it replaces the static member \(old.id)", moment: context.moment)
         if wasToSync { pendingSync.insert(memberId) }
-        expectHeartbeat(memberId, context.moment)
+        expectHeartbeat(memberId, moment: context.moment)
         update(memberId, from: request)
         switch state {
         case .stable where electedProtocol() == protocolName:
-            keepGeneration(memberId, formerLeader, client, token, &result)
+            keepGeneration(memberId, formerLeader: formerLeader, client: client, token: token, result: &result)
         case .stable, .completingRebalance:
-            wait(memberId, token, client, &result)
-            prepareRebalance(context, &result)
+            parkJoin(memberId, token: token, client: client, result: &result)
+            prepareRebalance(context, result: &result)
         case .preparingRebalance, .empty:
-            wait(memberId, token, client, &result)
-            completeJoinIfAll(context, &result)
+            parkJoin(memberId, token: token, client: client, result: &result)
+            completeJoinIfAllJoined(context, result: &result)
         }
     }
 
     /// Responds without a rebalance: the member keeps the assignment of its former incarnation.
     private mutating func keepGeneration(
-        _ memberId: String, _ formerLeader: String?, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>,
-        _ result: inout GroupResult
+        _ memberId: String, formerLeader: String?, client: GroupClient, token: ReplyToken<JoinGroupResponse>,
+        result: inout GroupResult
     ) {
-        emit(members.mapValues(\.assignment), &result)
-        var response = joined(memberId, asLeader: false)
+        emit(members.mapValues(\.assignment), result: &result)
+        var response = joinResponse(memberId, asLeader: false)
         if client.version >= ClassicGroup.firstVersionWithSkipAssignment {
             if leader == memberId {
-                response = joined(memberId, asLeader: true)
+                response = joinResponse(memberId, asLeader: true)
                 response.skipAssignment = true
             }
         } else {
-            // An old client assigns partitions whenever the response says that it leads. So the response has the old member id as
-            // the leader.
+            // An old client assigns partitions whenever the response says that it leads. So the response has the old
+            // member ID as the leader.
             response.leader = formerLeader ?? ""
         }
-        result.answer(token, response)
+        result.respond(token, reply: response)
     }
 
     // MARK: Responses
 
-    /// The response with the present generation for this member.
-    func joined(_ memberId: String, asLeader: Bool) -> JoinGroupResponse {
+    /// The response with the current generation for this member.
+    func joinResponse(_ memberId: String, asLeader: Bool) -> JoinGroupResponse {
         JoinGroupResponse {
             $0.memberId = memberId
             $0.generationId = generation

@@ -1,8 +1,9 @@
-// A classic group: one member is the leader and assigns the partitions; the coordinator passes the assignments on. This file has
-// the state of a group and its members. The protocol is in `ClassicGroup+Join`, `ClassicGroup+Rebalance` and `ClassicGroup+Sync`.
+// A classic group: one member is the leader and assigns the partitions; the coordinator passes the assignments on. This
+// file has the state of a group and its members. The protocol is in `ClassicGroup+Join`, `ClassicGroup+Rebalance` and
+// `ClassicGroup+Sync`.
 //
-// The last record of the group has the members of a generation and their assignments. As in Kafka, the state between two
-// generations is in memory only: a member whose generation is lost joins again.
+// The last record of the group has the members of a generation and their assignments. As in Kafka, the state between
+// two generations is in memory only: a member whose generation is lost rejoins.
 
 package import Basics
 import Bytes
@@ -20,7 +21,7 @@ package struct ClassicGroup: Sendable {
     }
 
     enum Deadline: Hashable, Sendable {
-        /// The session of a member, or the time for a new member to join with its id.
+        /// The session of a member, or the time for a new member to join with its ID.
         case member(String)
         /// The end of the join phase.
         case joining
@@ -32,8 +33,8 @@ package struct ClassicGroup: Sendable {
 
     /// The longest time that the JoinGroup of a new member can be parked.
     static let newMemberTimeout: Duration = .seconds(300)
-    /// The most member ids that were given and not used yet.
-    static let pendingMax = 10_000
+    /// The maximum number of member IDs that have been issued but not yet used to join.
+    static let maxPending = 10_000
 
     package let id: String
     package internal(set) var state: State
@@ -48,11 +49,11 @@ package struct ClassicGroup: Sendable {
     package internal(set) var protocolName: String?
     package internal(set) var leader: String?
     package private(set) var members: [String: ClassicMember] = [:]
-    /// Member ids by instance id.
+    /// Member IDs by instance ID.
     private(set) var staticMembers: [String: String] = [:]
     var pendingMembers: Set<String> = []
     var pendingSync: Set<String> = []
-    /// The members whose JoinGroup waits: `0 <= joiningCount <= members.count`.
+    /// The number of members with a parked JoinGroup request: `0 <= joiningCount <= members.count`.
     private(set) var joiningCount = 0 {
         didSet { precondition(joiningCount >= 0, "only a member that waits stops to wait") }
     }
@@ -61,7 +62,7 @@ package struct ClassicGroup: Sendable {
     /// The topics that the members subscribe to; nil if unknown.
     package internal(set) var subscribedTopics: Set<String>?
     var deadlines = DeadlineQueue<Deadline>()
-    /// The initial rebalance delay of a new group: the length of the present wait, and the time left for further ones.
+    /// The initial rebalance delay of a new group: the length of the current wait, and the time left for further ones.
     var initialDelay: (step: Duration, remaining: Duration)?
     var hasNewMember = false
     private var nextOrder: UInt64 = 0
@@ -70,7 +71,7 @@ package struct ClassicGroup: Sendable {
     var isPaused = false
 
     /// Creates a group without members and without a protocol.
-    package init(id: String, _ moment: Moment) {
+    package init(id: String, moment: Moment) {
         self.id = id
         state = .empty
         previousState = .empty
@@ -78,7 +79,7 @@ package struct ClassicGroup: Sendable {
     }
 
     /// Creates the group from its record.
-    package init(id: String, _ value: GroupMetadataValue) {
+    package init(id: String, value: GroupMetadataValue) {
         self.id = id
         state = value.members.isEmpty ? .empty : .stable
         previousState = state
@@ -115,23 +116,23 @@ package struct ClassicGroup: Sendable {
     mutating func insert(_ member: ClassicMember) {
         if let name = member.instanceId { staticMembers[name] = member.id }
         if leader == nil { leader = member.id }
-        count(member.protocols, 1)
+        count(member.protocols, change: 1)
         if member.joining != nil { joiningCount += 1 }
         members[member.id] = member
         pendingMembers.remove(member.id)
     }
 
-    /// Removes a member, or a member id that was not used yet. The caller has responded to its parked requests.
+    /// Removes a member, or a member ID that was not used yet. The caller has responded to its parked requests.
     mutating func remove(_ memberId: String) {
         if let member = members.removeValue(forKey: memberId) {
-            count(member.protocols, -1)
+            count(member.protocols, change: -1)
             if member.joining != nil { joiningCount -= 1 }
             if let name = member.instanceId, staticMembers[name] == memberId { staticMembers[name] = nil }
         }
         if leader == memberId { leader = members.values.min { $0.order < $1.order }?.id }
         pendingMembers.remove(memberId)
         pendingSync.remove(memberId)
-        deadlines.set(.member(memberId), nil)
+        deadlines.set(.member(memberId), instant: nil)
         history.forget(memberId)
     }
 
@@ -144,7 +145,7 @@ package struct ClassicGroup: Sendable {
     }
 
     /// Changes a member in place.
-    mutating func update(_ memberId: String, _ change: (inout ClassicMember) -> Void) {
+    mutating func update(_ memberId: String, change: (inout ClassicMember) -> Void) {
         guard var member = members.removeValue(forKey: memberId) else { return }
         if member.joining != nil { joiningCount -= 1 }
         change(&member)
@@ -154,7 +155,7 @@ package struct ClassicGroup: Sendable {
 
     /// Applies the protocols and timeouts of a new JoinGroup request.
     mutating func update(_ memberId: String, from request: JoinGroupRequest) {
-        setProtocols(memberId, request.namedProtocols)
+        setProtocols(memberId, protocols: request.namedProtocols)
         update(memberId) { member in
             member.rebalanceTimeout = request.effectiveRebalanceTimeout
             member.sessionTimeout = request.sessionTimeoutMs
@@ -162,24 +163,24 @@ package struct ClassicGroup: Sendable {
     }
 
     /// Sets the protocols of a member, the preferred one first.
-    mutating func setProtocols(_ memberId: String, _ protocols: [MemberProtocol]) {
-        count(members[memberId]?.protocols ?? [], -1)
-        count(protocols, 1)
+    mutating func setProtocols(_ memberId: String, protocols: [MemberProtocol]) {
+        count(members[memberId]?.protocols ?? [], change: -1)
+        count(protocols, change: 1)
         update(memberId) { $0.protocols = protocols }
     }
 
-    private mutating func count(_ protocols: [MemberProtocol], _ change: Int) {
-        for entry in protocols { supported.count(entry.name, change) }
+    private mutating func count(_ protocols: [MemberProtocol], change: Int) {
+        for entry in protocols { supported.adjustCount(entry.name, change: change) }
     }
 
     /// Starts the session of a member: it ends after `timeout` without a heartbeat.
-    mutating func expectHeartbeat(_ memberId: String, within timeout: Duration, _ moment: Moment) {
-        deadlines.set(.member(memberId), moment.now + timeout)
+    mutating func expectHeartbeat(_ memberId: String, within timeout: Duration, moment: Moment) {
+        deadlines.set(.member(memberId), instant: moment.now + timeout)
     }
 
-    mutating func expectHeartbeat(_ memberId: String, _ moment: Moment) {
+    mutating func expectHeartbeat(_ memberId: String, moment: Moment) {
         guard let member = members[memberId] else { return }
-        expectHeartbeat(memberId, within: .milliseconds(Int64(member.sessionTimeout)), moment)
+        expectHeartbeat(memberId, within: .milliseconds(Int64(member.sessionTimeout)), moment: moment)
     }
 
     /// Why a request of this member is rejected; nil if it is a member.
@@ -194,13 +195,14 @@ package struct ClassicGroup: Sendable {
     // MARK: Protocols
 
     /// Whether a member with these protocols can join.
-    func supports(_ type: String, _ protocols: [JoinGroupRequest.JoinGroupRequestProtocol]) -> Bool {
+    func supports(_ type: String, protocols: [JoinGroupRequest.JoinGroupRequestProtocol]) -> Bool {
         if isEmpty { return !type.isEmpty && !protocols.isEmpty }
         // During the initial rebalance delay all members may have left.
         return protocolType == type && protocols.contains { supported[$0.name] ?? 0 == members.count }
     }
 
-    /// The protocol that all members support and most prefer. Of equals, the first member's preference counts.
+    /// The protocol with the most votes among those that all members support. The first member's preference breaks
+    /// ties.
     func electedProtocol() -> String? {
         let candidates = Set(supported.filter { $0.value == members.count }.keys)
         let sorted = sortedMembers
@@ -209,7 +211,8 @@ package struct ClassicGroup: Sendable {
             if let vote = member.vote(candidates) { votes[vote, default: 0] += 1 }
         }
         let most = votes.values.max() ?? 0
-        return sorted.first?.protocols.first { votes[$0.name] == most }?.name ?? votes.filter { $0.value == most }.keys.min()
+        return sorted.first?.protocols.first { votes[$0.name] == most }?.name
+            ?? votes.filter { $0.value == most }.keys.min()
     }
 
     var usesConsumerProtocol: Bool { protocolType == "consumer" }
@@ -234,33 +237,33 @@ package struct ClassicGroup: Sendable {
 
     // MARK: State
 
-    mutating func enter(_ next: State, _ moment: Moment) {
+    mutating func enter(_ next: State, moment: Moment) {
         previousState = state
         state = next
         stateSince = moment.wallClock
     }
 
-    /// When `tick` is next to be called; nil if never.
+    /// The next time to call `tick`; nil if no timeout is pending.
     package var nextDeadline: Instant? { deadlines.earliest }
 
     /// Starts the sessions of all members after the group was loaded.
-    package mutating func loaded(_ context: GroupContext, _ result: inout GroupResult) {
+    package mutating func loaded(_ context: GroupContext, result: inout GroupResult) {
         if !members.isEmpty { history.recordLoadedMembers(context.moment) }
         for member in sortedMembers {
-            expectHeartbeat(member.id, context.moment)
-            history.recordHeartbeat(member.id, context.moment)
+            expectHeartbeat(member.id, moment: context.moment)
+            history.recordHeartbeat(member.id, moment: context.moment)
         }
-        if members.count > context.settings.sizeMax { prepareRebalance(context, &result) }
+        if members.count > context.settings.maxSize { prepareRebalance(context, result: &result) }
     }
 
-    /// Handles all timeouts until now.
-    package mutating func tick(_ context: GroupContext, _ result: inout GroupResult) {
+    /// Handles all expired timeouts.
+    package mutating func tick(_ context: GroupContext, result: inout GroupResult) {
         while let due = deadlines.popDue(context.moment.now) {
             switch due {
-            case .member(let id): expire(id, context, &result)
-            case .joining: joiningEnds(context, &result)
-            case .syncing: syncingEnds(context, &result)
-            case .pause: applyPause(context, &result)
+            case .member(let id): expire(id, context: context, result: &result)
+            case .joining: handleJoinTimeout(context, result: &result)
+            case .syncing: handleSyncTimeout(context, result: &result)
+            case .pause: applyPause(context, result: &result)
             }
         }
     }
@@ -268,7 +271,7 @@ package struct ClassicGroup: Sendable {
     // MARK: Records
 
     /// Writes the group with these assignments, and sets them.
-    mutating func emit(_ assignments: [String: ByteSlice], _ result: inout GroupResult) {
+    mutating func emit(_ assignments: [String: ByteSlice], result: inout GroupResult) {
         let value = value(assignments)
         for (id, assignment) in assignments { update(id) { $0.assignment = assignment } }
         result.records.append(.classicGroup(GroupMetadataKey { $0.group = id }, value))
@@ -281,7 +284,7 @@ package struct ClassicGroup: Sendable {
             $0.protocol = protocolName
             $0.leader = leader
             $0.currentStateTimestamp = stateSince?.milliseconds ?? -1
-            $0.members = sortedMembers.map { $0.record(protocolName, assignments[$0.id] ?? .empty) }
+            $0.members = sortedMembers.map { $0.record(protocolName, assignment: assignments[$0.id] ?? .empty) }
         }
     }
 

@@ -76,7 +76,7 @@ package struct ClassicMember: Sendable {
     func vote(_ candidates: Set<String>) -> String? { protocols.first { candidates.contains($0.name) }?.name }
 
     /// The member in the group's record.
-    func record(_ protocolName: String?, _ assignment: ByteSlice) -> GroupMetadataValue.MemberMetadata {
+    func record(_ protocolName: String?, assignment: ByteSlice) -> GroupMetadataValue.MemberMetadata {
         GroupMetadataValue.MemberMetadata {
             $0.memberId = id
             $0.groupInstanceId = instanceId
@@ -91,10 +91,10 @@ package struct ClassicMember: Sendable {
 }
 
 extension JoinGroupRequest {
-    /// The rebalance timeout. Version 0 has only the session timeout, which counts for both.
+    /// JoinGroup version 0 has no rebalance timeout, so the session timeout is used instead.
     var effectiveRebalanceTimeout: Int32 { rebalanceTimeoutMs < 0 ? sessionTimeoutMs : rebalanceTimeoutMs }
 
-    /// The protocols, copied out of the request's buffer. Of two with the same name the first counts.
+    /// The protocols, copied out of the request buffer. If a name is repeated, the first entry wins.
     var namedProtocols: [MemberProtocol] {
         var seen: Set<String> = []
         return protocols.filter { seen.insert($0.name).inserted }.map {

@@ -1,9 +1,10 @@
-// The embedded protocol of classic consumers: subscriptions and assignments (KIP-429, KIP-792, KIP-881). In a classic group the
-// coordinator only passes the bytes on; in a consumer group it decodes and encodes them.
+// The embedded protocol of classic consumers: subscriptions and assignments (KIP-429, KIP-792, KIP-881). In a classic
+// group the coordinator only passes the bytes on; in a consumer group it decodes and encodes them.
 //
 //   version (int16) | fields of that version
 //
-// Rule: each version begins with the fields of the one before, so an unknown newer version is decoded as the newest known one.
+// Each version begins with the fields of the one before, so an unknown newer version is decoded as the newest known
+// one.
 
 import Basics
 import Bytes
@@ -24,8 +25,8 @@ enum ConsumerProtocol {
     static func subscription(_ bytes: ByteSlice) -> ConsumerProtocolSubscription? { decode(bytes) }
     static func assignment(_ bytes: ByteSlice) -> ConsumerProtocolAssignment? { decode(bytes) }
 
-    /// The topics of a subscription. As in Kafka, only the fields of version 0 count, which every version has: what is wrong in
-    /// later ones does not hide the topics.
+    /// The topics of a subscription. As in Kafka, only the version 0 fields are decoded, so malformed later fields do
+    /// not hide the topics.
     static func topics(_ bytes: ByteSlice) -> [String]? {
         var reader = ByteReader(bytes)
         guard let version = try? reader.readInteger(Int16.self, "Version"), version >= 0 else { return nil }
@@ -39,7 +40,7 @@ enum ConsumerProtocol {
     }
 
     /// Encodes an assignment in `version`, without deleted topics.
-    static func encode(_ target: TopicAssignment, version: Int16, _ image: ClusterImage) -> ByteSlice {
+    static func encode(_ target: TopicAssignment, version: Int16, image: ClusterImage) -> ByteSlice {
         let named = target.compactMap { id, partitions in
             image.topics[id].map { (name: $0.name, partitions: partitions) }
         }
@@ -57,8 +58,8 @@ enum ConsumerProtocol {
         return writer.finishSlice()
     }
 
-    /// Replaces topic names by ids, without unknown topics.
-    static func partitions(_ named: [(String, [Int32])], _ image: ClusterImage) -> TopicAssignment {
+    /// Replaces topic names by IDs, without unknown topics.
+    static func partitions(_ named: [(String, [Int32])], image: ClusterImage) -> TopicAssignment {
         var partitions: TopicAssignment = [:]
         for (name, numbers) in named {
             guard let id = image.topicIds[name], !numbers.isEmpty else { continue }

@@ -1,4 +1,5 @@
-// What the records and responses of several kinds of groups have in common: keys and results for one member, and lists of partitions.
+// Helpers for record and response structures that several group types share: member keys, member results and partition
+// lists.
 
 import Basics
 import ClusterImage
@@ -11,9 +12,10 @@ protocol MemberRecordKey: WireStruct {
 }
 
 extension MemberRecordKey {
-    init(_ groupId: String, _ memberId: String) {
+    init(_ groupId: String, memberId: String) {
         self.init()
-        (self.groupId, self.memberId) = (groupId, memberId)
+        self.groupId = groupId
+        self.memberId = memberId
     }
 }
 
@@ -65,14 +67,22 @@ extension [Uuid: [Int32]] {
     /// The assignment in the form of a description, without deleted topics.
     func described<Topic: DescribedTopic>(_ image: ClusterImage) -> [Topic] {
         sorted { $0.key < $1.key }.compactMap { id, partitions in
-            image.topics[id].map { topic in Topic { ($0.topicId, $0.topicName, $0.partitions) = (id, topic.name, partitions) } }
+            image.topics[id].map { topic in
+                Topic {
+                    $0.topicId = id
+                    $0.topicName = topic.name
+                    $0.partitions = partitions
+                }
+            }
         }
     }
 }
 
 extension LeaveGroupResponse.MemberResponse {
-    init(_ identity: LeaveGroupRequest.MemberIdentity, _ code: ErrorCode) {
+    init(_ identity: LeaveGroupRequest.MemberIdentity, code: ErrorCode) {
         self.init()
-        (memberId, groupInstanceId, errorCode) = (identity.memberId, identity.groupInstanceId, code)
+        memberId = identity.memberId
+        groupInstanceId = identity.groupInstanceId
+        errorCode = code
     }
 }

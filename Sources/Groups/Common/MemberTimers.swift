@@ -1,7 +1,8 @@
-// The timeouts of a consumer group's members. They are in memory only: a coordinator that loads the group starts them again.
+// The timeouts of a consumer group's members. They are in memory only: a coordinator that loads the group starts them
+// again.
 //
-// Rule: `next` is never later than the earliest deadline. It may be earlier, since an exact one would need a search with every
-// heartbeat. `due` then returns nothing and corrects it.
+// `next` is never later than the earliest deadline. It may be earlier, since an exact one would need a search with
+// every heartbeat. `due` then returns nothing and corrects it.
 
 package import Basics
 
@@ -16,7 +17,7 @@ package struct MemberTimers: Sendable, Equatable {
         case join
         /// A classic member has sent no SyncGroup.
         case sync
-        /// A classic member has not joined with its new member id.
+        /// A classic member has not joined with its new member ID.
         case firstJoin
     }
 
@@ -36,30 +37,30 @@ package struct MemberTimers: Sendable, Equatable {
 
     package init() {}
 
-    mutating func set(_ kind: Kind, _ memberId: String, _ deadline: Instant) {
+    mutating func set(_ kind: Kind, memberId: String, deadline: Instant) {
         deadlines[Key(memberId: memberId, kind: kind)] = deadline
         next = next.map { min($0, deadline) } ?? deadline
     }
 
     /// Postpones a deadline, if there is one before `instant`.
-    mutating func postpone(_ kind: Kind, _ memberId: String, until instant: Instant) {
+    mutating func postpone(_ kind: Kind, memberId: String, until instant: Instant) {
         let key = Key(memberId: memberId, kind: kind)
         if let known = deadlines[key], known < instant { deadlines[key] = instant }
     }
 
-    mutating func setRebalance(_ memberId: String, epoch: Int32, _ deadline: Instant) {
+    mutating func setRebalance(_ memberId: String, epoch: Int32, deadline: Instant) {
         epochs[memberId] = epoch
-        set(.rebalance, memberId, deadline)
+        set(.rebalance, memberId: memberId, deadline: deadline)
     }
 
     func epochToLeave(_ memberId: String) -> Int32? { epochs[memberId] }
 
-    func has(_ kind: Kind, _ memberId: String) -> Bool { deadlines[Key(memberId: memberId, kind: kind)] != nil }
+    func has(_ kind: Kind, memberId: String) -> Bool { deadlines[Key(memberId: memberId, kind: kind)] != nil }
 
-    mutating func cancel(_ kind: Kind, _ memberId: String) { deadlines[Key(memberId: memberId, kind: kind)] = nil }
+    mutating func cancel(_ kind: Kind, memberId: String) { deadlines[Key(memberId: memberId, kind: kind)] = nil }
 
     mutating func forget(_ memberId: String) {
-        for kind in [Kind.session, .rebalance, .join, .sync, .firstJoin] { cancel(kind, memberId) }
+        for kind in [Kind.session, .rebalance, .join, .sync, .firstJoin] { cancel(kind, memberId: memberId) }
         epochs[memberId] = nil
     }
 

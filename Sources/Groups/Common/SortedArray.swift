@@ -1,8 +1,8 @@
-// Ascending arrays as small sets: they take less memory, and records have them in this order. And arrays as binary heaps.
+// Array helpers: sorted arrays as small sets (compact, and in the order that records use), and binary heaps.
 
 extension Array where Element: Comparable {
     /// Whether an ascending array has `element`.
-    func hasSorted(_ element: Element) -> Bool {
+    func sortedContains(_ element: Element) -> Bool {
         var range = self[...]
         while !range.isEmpty {
             let middle = range.startIndex + range.count / 2
@@ -35,7 +35,9 @@ extension Array {
         var parent = 0
         while true {
             var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < count && isLess(self[child], self[least]) { least = child }
+            for child in [2 * parent + 1, 2 * parent + 2] where child < count && isLess(self[child], self[least]) {
+                least = child
+            }
             if least == parent { return first }
             swapAt(parent, least)
             parent = least

@@ -1,14 +1,14 @@
-// The hash of a group's topics (KIP-1101). It changes when a subscribed topic is created, deleted, gets partitions, or has its
-// replicas in other racks: then the partitions must be assigned again.
+// The hash of a group's topics (KIP-1101). It changes when a subscribed topic is created, deleted, gets partitions, or
+// has its replicas in other racks: then the partitions must be assigned again.
 //
-// Rule: the hash is equal to Kafka's, so that a group does not rebalance when it moves between the two. The hash of a topic is
-// over these bytes:
+// The hash is equal to Kafka's, so that a group does not rebalance when it moves between the two. The hash of a topic
+// is over these bytes:
 //
 //   0 | id (high, low) | name (UTF-16 units, then their number) | partitions (int32)
 //   and for each partition: number (int32) | for each replica's rack, sorted: length (int32) | rack, as the name
 //
-// All integers are little-endian. The hash of a group is over the hashes of its topics in the order of their names; it is 0
-// without topics.
+// All integers are little-endian. The hash of a group is over the hashes of its topics in the order of their names; it
+// is 0 without topics.
 
 import Basics
 package import ClusterImage
@@ -20,12 +20,12 @@ package enum SubscriptionHash {
         // Java orders strings by their UTF-16 units; topic names are ASCII, where all orders are the same.
         for name in names.sorted() {
             guard let topic = image.topic(named: name) else { continue }
-            append(hash(topic, image), to: &bytes)
+            append(hash(topic, image: image), to: &bytes)
         }
         return bytes.isEmpty ? 0 : Int64(bitPattern: Xxh3.hash(bytes))
     }
 
-    private static func hash(_ topic: TopicImage, _ image: ClusterImage) -> UInt64 {
+    private static func hash(_ topic: TopicImage, image: ClusterImage) -> UInt64 {
         var bytes: [UInt8] = [0]
         append(topic.id.high, to: &bytes)
         append(topic.id.low, to: &bytes)

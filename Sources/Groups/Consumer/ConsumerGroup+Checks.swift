@@ -1,4 +1,4 @@
-// What a heartbeat of a consumer group must fulfil before the group acts on it.
+// Validation of ConsumerGroupHeartbeat requests before they change the group.
 
 import Basics
 import Patterns
@@ -7,22 +7,24 @@ package import WireProtocol
 extension ConsumerGroup {
     /// Returns the error of a request that is invalid for any group; nil if it is valid.
     package static func requestError(
-        for request: ConsumerGroupHeartbeatRequest, version: Int16, _ settings: GroupSettings
+        for request: ConsumerGroupHeartbeatRequest, version: Int16, settings: GroupSettings
     ) -> GroupError? {
-        // Since version 1 the client makes the member id (KIP-1082).
+        // Since version 1, the client generates the member ID (KIP-1082).
         let needsId = version >= 1 || request.memberEpoch > 0 || request.memberEpoch == ConsumerGroupMember.leaving
         let texts: [(String?, String)] = [
-            (needsId ? request.memberId : nil, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
+            (needsId ? request.memberId : nil, "MemberId"), (request.groupId, "GroupId"),
+            (request.instanceId, "InstanceId"),
             (request.rackId, "RackId"),
         ]
         if let error = GroupError.firstEmpty(texts) { return error }
-        if let message = epochError(request) { return GroupError(.invalidRequest, message) }
+        if let message = epochError(request) { return GroupError(.invalidRequest, message: message) }
         if let name = request.serverAssignor, !settings.consumerAssignors.contains(name) {
             let names = settings.consumerAssignors.joined(separator: ", ")
             return GroupError(
-                .unsupportedAssignor, "ServerAssignor \(name) is not supported. Supported assignors: \(names).")
+                .unsupportedAssignor, message: "ServerAssignor \(name) is not supported. Supported assignors: \(names)."
+            )
         }
-        return sizeError(request, settings)
+        return sizeError(request, settings: settings)
     }
 
     private static func epochError(_ request: ConsumerGroupHeartbeatRequest) -> String? {
@@ -34,28 +36,29 @@ extension ConsumerGroup {
                 return "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
             }
             return nil
-        case ConsumerGroupMember.leavingTemporarily: return request.instanceId == nil ? "InstanceId can't be null." : nil
+        case ConsumerGroupMember.leavingTemporarily:
+            return request.instanceId == nil ? "InstanceId can't be null." : nil
         case ..<ConsumerGroupMember.leavingTemporarily: return "MemberEpoch is invalid."
         default: return nil
         }
     }
 
-    /// The fields of a member must fit into one record, with its key and the client's id and host.
+    /// The fields of a member must fit into one record, with its key and the client's ID and host.
     private static func sizeError(
-        _ request: ConsumerGroupHeartbeatRequest, _ settings: GroupSettings
+        _ request: ConsumerGroupHeartbeatRequest, settings: GroupSettings
     ) -> GroupError? {
         let ids = 2 * (request.groupId.utf8.count + request.memberId.utf8.count)
         let texts = [request.instanceId, request.rackId, request.subscribedTopicRegex].compactMap { $0 }
         let names = (request.subscribedTopicNames ?? []).reduce(0) { $0 + $1.utf8.count + 4 }
         let size = texts.reduce(ids + names + recordOverhead) { $0 + $1.utf8.count }
-        return size <= settings.recordBytesMax ? nil : .subscriptionTooLarge(settings)
+        return size <= settings.maxRecordBytes ? nil : .subscriptionTooLarge(settings)
     }
 
-    /// The most bytes that a member's record has besides the texts of the request.
+    /// The maximum size of a member record, excluding the strings from the request.
     private static let recordOverhead = 1024
 
-    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and owns only
-    /// partitions that it has been assigned.
+    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and
+    /// owns only partitions that it has been assigned.
     static func checkEpoch(
         _ epoch: Int32, of member: ConsumerGroupMember, owned: [Uuid: Set<Int32>]?
     ) throws(GroupError) {
@@ -73,14 +76,14 @@ extension ConsumerGroup {
         }
     }
 
-    /// Throws if the group is full, unless it has the member already, by member id or instance id.
-    func checkRoom(for memberId: String, instance: String?, _ settings: GroupSettings) throws(GroupError) {
+    /// Throws if the group is full, unless it has the member already, by member ID or instance ID.
+    func checkCapacity(for memberId: String, instance: String?, settings: GroupSettings) throws(GroupError) {
         if let instance, staticMembers[instance] != nil { return }
-        guard members.count >= settings.consumer.sizeMax, members[memberId] == nil else { return }
-        throw .full("consumer", sizeMax: settings.consumer.sizeMax)
+        guard members.count >= settings.consumer.maxSize, members[memberId] == nil else { return }
+        throw .full("consumer", maxSize: settings.consumer.maxSize)
     }
 
-    /// Throws if a new expression is not valid.
+    /// Throws if a new subscription regex is invalid.
     func checkPattern(_ pattern: String) throws(GroupError) {
         if pattern.isEmpty || patternCounts[pattern] != nil { return }
         do {
@@ -88,7 +91,7 @@ extension ConsumerGroup {
         } catch {
             throw GroupError(
                 .invalidRegularExpression,
-                "SubscribedTopicRegex `\(pattern)` is not a valid regular expression: \(error.reason).")
+                message: "SubscribedTopicRegex `\(pattern)` is not a valid regular expression: \(error.reason).")
         }
     }
 }

@@ -5,7 +5,7 @@ import ClusterImage
 package import WireProtocol
 
 extension ConsumerGroup {
-    /// The state of the group, in Kafka's words.
+    /// Kafka's name for the group's state.
     package var stateName: String {
         if isDeleted { return "Dead" }
         if members.isEmpty { return "Empty" }
@@ -23,13 +23,13 @@ extension ConsumerGroup {
             $0.groupEpoch = epoch
             $0.assignmentEpoch = targetEpoch
             $0.assignorName = preferredAssignor(context.settings)
-            $0.members = sortedMembers.map { described($0, context.image) }
+            $0.members = sortedMembers.map { described($0, image: context.image) }
         }
     }
 
     private typealias Described = ConsumerGroupDescribeResponse.Member
 
-    private func described(_ member: ConsumerGroupMember, _ image: ClusterImage) -> Described {
+    private func described(_ member: ConsumerGroupMember, image: ClusterImage) -> Described {
         Described {
             $0.memberId = member.id
             $0.instanceId = member.instanceId

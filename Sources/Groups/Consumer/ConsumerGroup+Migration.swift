@@ -1,9 +1,10 @@
-// Conversions between classic and consumer groups with members (KIP-848, online migration): a classic group becomes a consumer
-// group when a member of the consumer protocol joins, and a classic one again when the last such member leaves.
+// Conversions between classic and consumer groups with members (KIP-848, online migration): a classic group becomes a
+// consumer group when a member of the consumer protocol joins, and a classic one again when the last such member
+// leaves.
 //
-// Rule: `ClassicMembers` describes the members of a classic group, so that neither kind of group depends on the other.
-// Generations become epochs, and epochs generations. A conversion is one decision: the tombstones of one group come before the
-// records of the other.
+// `ClassicMembers` describes the members of a classic group, so that neither kind of group depends on the other.
+// Generations become epochs, and epochs generations. A conversion is one decision: the tombstones of one group come
+// before the records of the other.
 
 import Basics
 package import Bytes
@@ -61,7 +62,7 @@ package struct ClassicMembers: Sendable, Equatable {
     }
 
     /// Returns the record of the classic group. Its leader is its first member.
-    package func record(_ groupId: String, _ moment: Moment) -> GroupRecord {
+    package func record(_ groupId: String, moment: Moment) -> GroupRecord {
         let value = GroupMetadataValue {
             $0.protocolType = protocolType ?? ""
             $0.generation = generation
@@ -88,25 +89,29 @@ package struct ClassicMembers: Sendable, Equatable {
 extension ConsumerGroup {
     // MARK: Classic group to consumer group
 
-    /// Decides the heartbeat with which a member of the consumer protocol joins a classic group with members. Returns the
-    /// consumer group that replaces the classic one, and adds all records to `result`; returns nil if the request is rejected. The
-    /// caller responds to the parked requests of the classic group with REBALANCE_IN_PROGRESS.
+    /// Handles the heartbeat with which a member of the consumer protocol joins a classic group with members. Returns
+    /// the consumer group that replaces the classic one, and adds all records to `result`; returns nil if the request
+    /// is rejected. The caller responds to the parked requests of the classic group with REBALANCE_IN_PROGRESS.
     package static func upgrading(
-        _ groupId: String, _ classic: ClassicMembers, _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
-        _ token: ReplyToken<ConsumerGroupHeartbeatResponse>, _ context: GroupContext, after history: GroupHistory = GroupHistory(),
-        _ result: inout GroupResult
+        _ groupId: String, classic: ClassicMembers, request: ConsumerGroupHeartbeatRequest, client: GroupClient,
+        token: ReplyToken<ConsumerGroupHeartbeatResponse>, context: GroupContext,
+        after history: GroupHistory = GroupHistory(),
+        result: inout GroupResult
     ) -> ConsumerGroup? {
         let settings = context.settings.forGroup(groupId, in: context.image)
         // The records are written only if the member can join: they are collected separately.
         var trial = GroupResult()
         do throws(GroupError) {
-            if let error = requestError(for: request, version: client.version, settings) { throw error }
-            guard request.memberEpoch == ConsumerGroupMember.joining else { throw .otherKind(groupId, than: "consumer") }
-            try checkUpgrade(groupId, classic, settings)
-            var group = try converted(groupId, classic, context, &trial)
+            if let error = requestError(for: request, version: client.version, settings: settings) { throw error }
+            guard request.memberEpoch == ConsumerGroupMember.joining else {
+                throw .wrongGroupType(groupId, than: "consumer")
+            }
+            try checkUpgrade(groupId, classic: classic, settings: settings)
+            var group = try converted(groupId, classic: classic, context: context, result: &trial)
             group.history = history
-            group.history.record(.migrated, "from the classic protocol to the consumer protocol", context.moment)
-            _ = group.heartbeat(request, client, token, context, &trial)
+            group.history.record(
+                .migrated, reason: "from the classic protocol to the consumer protocol", moment: context.moment)
+            _ = group.heartbeat(request, client: client, token: token, context: context, result: &trial)
             guard let response = trial.reply(to: token),
                 !response.errorCode.isError
             else {
@@ -118,71 +123,73 @@ extension ConsumerGroup {
             result.replies += trial.replies
             return group
         } catch {
-            result.answer(token, error.heartbeatResponse)
+            result.respond(token, reply: error.heartbeatResponse)
             return nil
         }
     }
 
     private static func checkUpgrade(
-        _ groupId: String, _ classic: ClassicMembers, _ settings: GroupSettings
+        _ groupId: String, classic: ClassicMembers, settings: GroupSettings
     ) throws(GroupError) {
         let problem: String
         if ![.bidirectional, .upgrade].contains(settings.migrationPolicy) {
             problem = "online upgrade is disabled"
         } else if classic.protocolType != ConsumerProtocol.type {
             problem = "the group does not use the consumer embedded protocol"
-        } else if classic.members.count > settings.consumer.sizeMax {
+        } else if classic.members.count > settings.consumer.maxSize {
             problem = "the group size exceeds the consumer group maximum size"
         } else {
             return
         }
         throw GroupError(
-            .groupIdNotFound, "Cannot upgrade classic group \(groupId) to consumer group because \(problem).")
+            .groupIdNotFound, message: "Cannot upgrade classic group \(groupId) to consumer group because \(problem).")
     }
 
     /// Converts a classic group to a consumer group. All members are stable in the epoch of their generation.
     private static func converted(
-        _ groupId: String, _ classic: ClassicMembers, _ context: GroupContext, _ result: inout GroupResult
+        _ groupId: String, classic: ClassicMembers, context: GroupContext, result: inout GroupResult
     ) throws(GroupError) -> ConsumerGroup {
         var group = ConsumerGroup(id: groupId)
         var members: [ConsumerGroupMember] = []
         for member in classic.members.sorted(by: { $0.id < $1.id }) {
-            members.append(try converted(groupId, member, classic, context))
+            members.append(try converted(groupId, member: member, classic: classic, context: context))
         }
-        for member in members { group.emitMember(member, &result) }
-        // During a rebalance some partitions have no owner. A wrong hash then leads to a new target assignment at once.
+        for member in members { group.emitMember(member, result: &result) }
+        // During a rebalance some partitions have no owner. A wrong hash then leads to a new target assignment
+        // immediately.
         let isFullyAssigned = group.subscribedTopics.keys.allSatisfy { name in
             guard let topic = context.image.topic(named: name) else { return true }
             return members.reduce(0) { $0 + ($1.assigned[topic.id]?.count ?? 0) } == topic.partitions.count
         }
         let hash = isFullyAssigned ? SubscriptionHash.of(group.subscribedTopics.keys, in: context.image) : 0
-        group.emitEpoch(classic.generation, hash: hash, &result)
+        group.emitEpoch(classic.generation, hash: hash, result: &result)
         for member in members {
-            group.emitTarget(member.id, member.assigned.mapValues { $0.keys.sorted() }, &result)
+            group.emitTarget(member.id, target: member.assigned.mapValues { $0.keys.sorted() }, result: &result)
         }
-        group.emitTargetEpoch(classic.generation, timestamp: 0, &result)
-        for member in members { group.emitCurrent(member, &result) }
+        group.emitTargetEpoch(classic.generation, timestamp: 0, result: &result)
+        for member in members { group.emitCurrent(member, result: &result) }
         group.expectRejoin(of: members.map(\.id))
         for member in members {
-            let timeout = group.sessionTimeout(of: member, context)
-            group.timers.set(.session, member.id, context.moment.now + timeout)
+            let timeout = group.sessionTimeout(of: member, context: context)
+            group.timers.set(.session, memberId: member.id, deadline: context.moment.now + timeout)
         }
         return group
     }
 
     private static func converted(
-        _ groupId: String, _ member: ClassicMembers.Member, _ classic: ClassicMembers, _ context: GroupContext
+        _ groupId: String, member: ClassicMembers.Member, classic: ClassicMembers, context: GroupContext
     ) throws(GroupError) -> ConsumerGroupMember {
         func error(_ problem: String) -> GroupError {
             GroupError(
-                .groupIdNotFound, "Cannot upgrade classic group \(groupId) to consumer group because \(problem)")
+                .groupIdNotFound,
+                message: "Cannot upgrade classic group \(groupId) to consumer group because \(problem)")
         }
         let malformed = error("the embedded consumer protocol is malformed.")
         guard let subscription = member.metadata(classic.protocolName).flatMap(ConsumerProtocol.subscription)
         else {
             throw malformed
         }
-        guard let partitions = assignedPartitions(of: member, context) else { throw malformed }
+        guard let partitions = assignedPartitions(of: member, context: context) else { throw malformed }
         guard !partitions.hasUserData else {
             throw error(
                 "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default "
@@ -202,39 +209,40 @@ extension ConsumerGroup {
         return new
     }
 
-    /// The assignment of a classic member; nil if it cannot be decoded. A member that has not sent a SyncGroup has none.
+    /// The assignment of a classic member; nil if it cannot be decoded. A member that has not sent a SyncGroup has
+    /// none.
     private static func assignedPartitions(
-        of member: ClassicMembers.Member, _ context: GroupContext
+        of member: ClassicMembers.Member, context: GroupContext
     ) -> (assigned: TopicAssignment, hasUserData: Bool)? {
         if member.assignment.isEmpty { return ([:], false) }
         guard let assignment = ConsumerProtocol.assignment(member.assignment) else { return nil }
         let named = assignment.assignedPartitions.map { ($0.topic, $0.partitions) }
-        return (ConsumerProtocol.partitions(named, context.image), assignment.userData?.isEmpty == false)
+        return (ConsumerProtocol.partitions(named, image: context.image), assignment.userData?.isEmpty == false)
     }
 
     // MARK: Consumer group to classic group
 
-    /// Whether the group becomes a classic one when these members leave: the others are all classic, and the migration policy
-    /// allows it.
-    func mayBecomeClassic(without leaving: [String], _ settings: GroupSettings) -> Bool {
+    /// Whether the group becomes a classic one when these members leave: the others are all classic, and the migration
+    /// policy allows it.
+    func mayBecomeClassic(without leaving: [String], settings: GroupSettings) -> Bool {
         let staying = members.count - leaving.count
         let classicLeaving = leaving.count { members[$0]?.usesClassicProtocol ?? false }
         guard classicLeaving < leaving.count, staying > 0, classicCount - classicLeaving == staying else {
             return false
         }
-        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && staying <= settings.sizeMax
+        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && staying <= settings.maxSize
     }
 
-    /// Whether the group becomes a classic one when a classic member replaces the static member with this id.
-    func mayBecomeClassic(replacing memberId: String, _ settings: GroupSettings) -> Bool {
+    /// Whether the group becomes a classic one when a classic member replaces the static member with this ID.
+    func mayBecomeClassic(replacing memberId: String, settings: GroupSettings) -> Bool {
         guard members[memberId]?.usesClassicProtocol == false, classicCount == members.count - 1 else { return false }
-        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && members.count <= settings.sizeMax
+        return [.bidirectional, .downgrade].contains(settings.migrationPolicy) && members.count <= settings.maxSize
     }
 
-    /// Returns the remaining classic members, or nil if their metadata cannot be decoded. Their assignments are the partitions
-    /// that they own or have still to revoke, not their targets: the group may become a consumer group again before all have
-    /// joined, and then they still own these.
-    func classicMembers(without leaving: [String], needsRebalance: Bool, _ context: GroupContext) -> ClassicMembers? {
+    /// Returns the remaining classic members, or nil if their metadata cannot be decoded. Their assignments are the
+    /// partitions that they own or have yet to revoke, not their targets: the group may become a consumer group again
+    /// before all have joined, and then they still own these.
+    func classicMembers(without leaving: [String], needsRebalance: Bool, context: GroupContext) -> ClassicMembers? {
         let staying = sortedMembers.filter { !leaving.contains($0.id) }
         guard let protocolName = electedProtocol(staying) else { return nil }
         var converted: [ClassicMembers.Member] = []
@@ -249,14 +257,15 @@ extension ConsumerGroup {
                     clientHost: member.clientHost, rebalanceTimeoutMs: member.rebalanceTimeoutMs,
                     sessionTimeoutMs: classic.sessionTimeoutMs,
                     protocols: classic.supportedProtocols.map { .init(name: $0.name, metadata: $0.metadata) },
-                    assignment: ConsumerProtocol.encode(member.ownedPartitions, version: version, context.image)))
+                    assignment: ConsumerProtocol.encode(member.ownedPartitions, version: version, image: context.image))
+            )
         }
         return ClassicMembers(
             generation: epoch, protocolType: ConsumerProtocol.type, protocolName: protocolName, members: converted,
             needsRebalance: needsRebalance)
     }
 
-    /// The protocol that all members support and most prefer; of equals, the first by name.
+    /// The protocol with the most votes among those that all members support. Ties break by name.
     private func electedProtocol(_ staying: [ConsumerGroupMember]) -> String? {
         let known = staying.map { ($0.classic?.supportedProtocols ?? []).map(\.name) }
         guard let first = known.first else { return nil }

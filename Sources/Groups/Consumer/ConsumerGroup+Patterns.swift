@@ -1,9 +1,9 @@
-// Regular expressions in subscriptions: the coordinator matches them with the topic names and writes the result to the log.
+// Regex subscriptions: the coordinator matches them against topic names and writes the results to the log.
 //
-// Rule: matching is done by the next ticks, not by a heartbeat. Many expressions and topics, or a dear expression, take several
-// ticks, so that other groups need not wait. The results of all expressions of a group are written together, so that they lead to one new target
-// assignment. Expressions are matched again when there are new topics, and after an interval, but at most every ten seconds. As
-// in Kafka, internal topics match, too. With an authorizer, a topic matches only if the client whose heartbeat started the
+// Matching runs in ticks, not in heartbeats. Large or expensive workloads are spread over several ticks so that other
+// groups are not blocked. All of a group's results are written together and cause only one new target assignment.
+// Regexes are re-evaluated periodically and when topics are created, but at most every ten seconds. As in Kafka,
+// internal topics match too. With an authorizer, a topic matches only if the client whose heartbeat triggered the
 // matching may describe it.
 
 import Access
@@ -21,56 +21,56 @@ struct PatternMatching: Sendable {
     var subject: AccessSubject?
     /// The expressions to match, descending, and the results so far.
     var waiting: [String]
-    var open: OpenPattern?
+    var open: PatternScan?
     var found: [(pattern: String, topics: Set<String>)] = []
 }
 
 /// An expression that is being matched.
-struct OpenPattern: Sendable {
+struct PatternScan: Sendable {
     var text: String
     var pattern: NamePattern
-    /// The number of topic names that it was matched with.
+    /// The number of topic names tested so far.
     var count = 0
     var topics: Set<String> = []
     /// The bytes that the record has left for names.
-    var room: Int
+    var remainingBytes: Int
 }
 
 extension ConsumerGroup {
-    /// The most steps of expressions in one tick, some milliseconds; at least one name is matched.
+    /// The regex engine's step budget per tick, a few milliseconds of work. At least one name is always tested.
     static let stepsPerTick = 2_000_000
-    /// The least time between two matchings of a group, in milliseconds.
-    static let matchingIntervalMin: Int64 = 10_000
+    /// The minimum time between two matchings of a group, in milliseconds.
+    static let minMatchingInterval: Int64 = 10_000
 
-    /// Handles a changed expression of a member, and starts matching if necessary. Returns whether the topics of the member have
-    /// changed.
+    /// Handles a changed expression of a member, and starts matching if necessary. Returns whether the topics of the
+    /// member have changed.
     mutating func patternChanged(
-        from old: String, to new: String, _ subject: AccessSubject?, _ context: GroupContext, _ result: inout GroupResult
+        from old: String, to new: String, subject: AccessSubject?, context: GroupContext, result: inout GroupResult
     ) -> Bool {
         var hasNewTopics = false
         var mustMatch = false
         if old != new {
-            if !old.isEmpty, patternCounts[old] == nil { emitPattern(old, nil, &result) }
+            if !old.isEmpty, patternCounts[old] == nil { emitPattern(old, resolved: nil, result: &result) }
             if new.isEmpty {
                 hasNewTopics = true
             } else if patternCounts[new] == 1 {
-                // The topics are not known yet. The epoch rises when they are.
+                // The topics are not known yet. The epoch increases when they are.
                 mustMatch = true
             } else {
                 hasNewTopics = patterns[new] != nil
             }
         }
-        requestMatching(mustMatch, subject, context)
+        requestMatching(mustMatch, subject: subject, context: context)
         return hasNewTopics
     }
 
-    private mutating func requestMatching(_ mustMatch: Bool, _ subject: AccessSubject?, _ context: GroupContext) {
+    private mutating func requestMatching(_ mustMatch: Bool, subject: AccessSubject?, context: GroupContext) {
         guard !patternCounts.isEmpty, matching == nil else { return }
         let now = context.moment.wallClock.milliseconds
         let last = patterns.values.map(\.timestamp).max()
-        // A time in the future comes from a wrong clock, and counts as none.
+        // A timestamp in the future comes from a wrong clock and is ignored.
         let age = last.flatMap { $0 <= now ? now - max($0, 0) : nil }
-        if let age, age <= ConsumerGroup.matchingIntervalMin { return }
+        if let age, age <= ConsumerGroup.minMatchingInterval { return }
         let interval = context.settings.regexRefreshInterval.wholeMilliseconds
         let version = patterns.values.map(\.version).min() ?? 0
         let isDue = last == nil || age ?? 0 > interval
@@ -81,62 +81,67 @@ extension ConsumerGroup {
     }
 
     /// Continues matching. After the last expression, all results are written.
-    mutating func matchPatterns(_ context: GroupContext, _ result: inout GroupResult) {
-        guard var now = matching else { return }
+    mutating func matchPatterns(_ context: GroupContext, result: inout GroupResult) {
+        guard var progress = matching else { return }
         var steps = ConsumerGroup.stepsPerTick
-        while steps > 0, now.openNext(context.settings, &steps) { now.matchNames(context.image.accessRules, &steps) }
-        guard now.open == nil, now.waiting.isEmpty else {
-            matching = now
+        while steps > 0, progress.openNext(context.settings, steps: &steps) {
+            progress.matchNames(context.image.accessRules, steps: &steps)
+        }
+        guard progress.open == nil, progress.waiting.isEmpty else {
+            matching = progress
             return
         }
         matching = nil
-        write(now, context, &result)
+        write(progress, context: context, result: &result)
     }
 
-    private mutating func write(_ matched: PatternMatching, _ context: GroupContext, _ result: inout GroupResult) {
+    private mutating func write(_ matched: PatternMatching, context: GroupContext, result: inout GroupResult) {
         var bumps = false
         // Results for expressions without members are dropped.
         for (text, topics) in matched.found where patternCounts[text] != nil {
             if patterns[text]?.topics ?? [] != topics { bumps = true }
             let resolved = ResolvedPattern(
                 topics: topics, version: matched.version, timestamp: context.moment.wallClock.milliseconds)
-            emitPattern(text, resolved, &result)
+            emitPattern(text, resolved: resolved, result: &result)
         }
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
         guard bumps || hash != metadataHash else { return }
-        emitEpoch(nextEpoch, hash: hash, &result)
+        emitEpoch(nextEpoch, hash: hash, result: &result)
         refreshAt = context.moment.now + ConsumerGroup.topicRefreshInterval
     }
 }
 
 extension PatternMatching {
     /// Opens the next expression if none is open. Returns false after the last one.
-    fileprivate mutating func openNext(_ settings: GroupSettings, _ steps: inout Int) -> Bool {
+    fileprivate mutating func openNext(_ settings: GroupSettings, steps: inout Int) -> Bool {
         while open == nil, let text = waiting.popLast() {
-            // The expression was valid when the member joined. Another release may not support it; then its result stays.
+            // The expression was valid when the member joined. Another release may not support it; then its result
+            // stays.
             guard let pattern = try? NamePattern(text) else { continue }
             steps -= pattern.compilationSteps
-            open = OpenPattern(text: text, pattern: pattern, room: settings.recordBytesMax - text.utf8.count)
+            open = PatternScan(text: text, pattern: pattern, remainingBytes: settings.maxRecordBytes - text.utf8.count)
         }
         return open != nil
     }
 
-    /// Matches the open expression with the next names until `steps` are used, and closes it after the last one. It gets at most as many
-    /// topics as fit into a record.
-    fileprivate mutating func matchNames(_ rules: AccessRules, _ steps: inout Int) {
-        guard var now = open.take() else { return }
-        while now.count < topics.count, now.room >= 0 {
+    /// Matches the open expression with the next names until `steps` are used, and closes it after the last one. It
+    /// gets at most as many topics as fit into a record.
+    fileprivate mutating func matchNames(_ rules: AccessRules, steps: inout Int) {
+        guard var scan = open.take() else { return }
+        while scan.count < topics.count, scan.remainingBytes >= 0 {
             guard steps > 0 else {
-                open = now
+                open = scan
                 return
             }
-            let name = topics[now.count]
-            now.count += 1
-            steps -= now.pattern.steps(for: name)
-            guard now.pattern.matches(name), subject?.may(.describe, Resource(.topic, name), by: rules) ?? true else { continue }
-            now.room -= name.utf8.count + 2
-            if now.room >= 0 { now.topics.insert(name) }
+            let name = topics[scan.count]
+            scan.count += 1
+            steps -= scan.pattern.steps(for: name)
+            guard scan.pattern.matches(name),
+                subject?.may(.describe, resource: Resource(.topic, name: name), by: rules) ?? true
+            else { continue }
+            scan.remainingBytes -= name.utf8.count + 2
+            if scan.remainingBytes >= 0 { scan.topics.insert(name) }
         }
-        found.append((now.text, now.topics))
+        found.append((scan.text, scan.topics))
     }
 }

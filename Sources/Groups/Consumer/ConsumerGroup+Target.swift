@@ -1,30 +1,32 @@
 // The group epoch and the target assignment.
 //
-// Rule: the group epoch rises when members, subscriptions, topics or the assignor change. A heartbeat makes the target assignment
-// for a new epoch, but not before the assignment interval has passed since the last one (KIP-1263), so that many members that
-// join at once need one assignment. Only the differences from the last target are written.
+// The group epoch increases when members, subscriptions, topics or the assignor change. A heartbeat computes the target
+// assignment for a new epoch, but not before the assignment interval has passed since the last one (KIP-1263), so that
+// many members that join at once need one assignment. Only the differences from the last target are written.
 
 import Basics
 package import ClusterImage
 import Coordination
 
 extension ConsumerGroup {
-    /// The interval at which the topics are checked without a known change.
+    /// The interval at which the topics are checked even if no change was reported.
     static let topicRefreshInterval: Duration = .seconds(3600)
 
-    /// The next epoch. Only a damaged record can have the greatest epoch; then the group keeps its assignment until it is
-    /// deleted.
+    /// The next epoch. Only a corrupt record can have the greatest epoch; then the group keeps its assignment until it
+    /// is deleted.
     var nextEpoch: Int32 { epoch == .max ? .max : max(epoch, 0) + 1 }
 
     func isRefreshDue(_ context: GroupContext) -> Bool { refreshAt.map { $0 <= context.moment.now } ?? true }
 
-    /// Raises the epoch if `bumpsEpoch` is set, or if the subscribed topics have changed.
-    mutating func refreshTopics(bumpsEpoch: Bool, _ context: GroupContext, _ result: inout GroupResult) {
+    /// Bumps the epoch if `bumpsEpoch` is set, or if the subscribed topics have changed.
+    mutating func refreshTopics(bumpsEpoch: Bool, context: GroupContext, result: inout GroupResult) {
         let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
         if bumpsEpoch || hash != metadataHash {
-            if !bumpsEpoch { history.record(.topicsChanged, "subscribed topics have changed", context.moment) }
-            emitEpoch(nextEpoch, hash: hash, &result)
-            history.rebalanceBegins("epoch \(epoch)", context.moment)
+            if !bumpsEpoch {
+                history.record(.topicsChanged, reason: "subscribed topics have changed", moment: context.moment)
+            }
+            emitEpoch(nextEpoch, hash: hash, result: &result)
+            history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
         }
         refreshAt = context.moment.now + ConsumerGroup.topicRefreshInterval
         emitPartitionMetadataRemoval(&result)
@@ -32,7 +34,7 @@ extension ConsumerGroup {
 
     /// Handles a new metadata image with these changes. Returns whether the next heartbeat must look at the topics.
     @discardableResult
-    package mutating func topicsChanged(_ changes: TopicChanges, _ image: ClusterImage) -> Bool {
+    package mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage) -> Bool {
         let isAffected = changes.names.contains { subscribedTopics[$0] != nil }
         if isAffected { refreshAt = nil }
         if changes.hasNew { newTopicsVersion = image.endOffset.rawValue }
@@ -40,7 +42,7 @@ extension ConsumerGroup {
         return isAffected || changes.hasNew
     }
 
-    /// The assignor that most members request, else the default. Of equals, the first in `group.consumer.assignors`.
+    /// The assignor that most members request, or the default. Ties break by the order in `group.consumer.assignors`.
     func preferredAssignor(_ settings: GroupSettings) -> String {
         var preferred = (name: settings.consumerAssignors.first ?? ServerAssignor.uniform.rawValue, count: 0)
         for name in settings.consumerAssignors {
@@ -50,23 +52,23 @@ extension ConsumerGroup {
         return preferred.name
     }
 
-    /// Makes a target assignment for the group epoch if there is none and the assignment interval has passed.
-    mutating func updateTarget(_ context: GroupContext, _ result: inout GroupResult) {
+    /// Computes a target assignment for the group epoch if there is none and the assignment interval has passed.
+    mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) {
         let interval = context.settings.consumer.assignmentInterval
-        guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval) else { return }
-        makeTarget(context, &result)
+        guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval: interval) else { return }
+        computeTargetAssignment(context, result: &result)
     }
 
-    /// Makes a target assignment for the group epoch. It is empty in a paused group.
-    mutating func makeTarget(_ context: GroupContext, _ result: inout GroupResult) {
+    /// Computes a target assignment for the group epoch. It is empty in a paused group.
+    mutating func computeTargetAssignment(_ context: GroupContext, result: inout GroupResult) {
         let now = context.moment.wallClock.milliseconds
         let assignor = ServerAssignor(rawValue: preferredAssignor(context.settings)) ?? .uniform
         let problem = problem(context.image)
         let targetAssignments = context.isPaused ? problem.members.map { _ in [:] } : assignor.assign(problem)
         for (member, target) in zip(problem.members, targetAssignments) where targets[member.id] != target {
-            emitTarget(member.id, target, &result)
+            emitTarget(member.id, target: target, result: &result)
         }
-        emitTargetEpoch(epoch, timestamp: now, &result)
+        emitTargetEpoch(epoch, timestamp: now, result: &result)
     }
 
     private struct SubscriptionKey: Hashable {
@@ -121,7 +123,7 @@ package struct TopicChanges: Sendable, Equatable {
     package init() {}
 
     /// `changes` are those from `old` to `new`.
-    package init(from old: ClusterImage, to new: ClusterImage, _ changes: ImageChanges) {
+    package init(from old: ClusterImage, to new: ClusterImage, changes: ImageChanges) {
         for id in changes.topics {
             if let name = old.topics[id]?.name { names.insert(name) }
             guard let name = new.topics[id]?.name else { continue }
@@ -130,7 +132,8 @@ package struct TopicChanges: Sendable, Equatable {
         }
         let moved = Set(new.brokers.keys.filter { new.brokers[$0]?.rack != old.brokers[$0]?.rack })
         guard !moved.isEmpty else { return }
-        for topic in new.topics.values where topic.partitions.values.contains(where: { !moved.isDisjoint(with: $0.replicas) }) {
+        for topic in new.topics.values
+        where topic.partitions.values.contains(where: { !moved.isDisjoint(with: $0.replicas) }) {
             names.insert(topic.name)
         }
     }

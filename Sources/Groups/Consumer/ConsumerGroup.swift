@@ -1,13 +1,15 @@
-// A consumer group (KIP-848): the coordinator makes a target assignment, and moves each member from its current assignment to the
-// target. This file has the state of a group and how records change it. The other parts are in `+Heartbeat`, `+Target`,
-// `ConsumerGroupReconciliation`, `+Leaving`, `+Patterns`, `+Describe`, `+Classic` and `+Migration`.
+// A consumer group (KIP-848): the coordinator computes a target assignment, and moves each member from its current
+// assignment to the target. This file has the state of a group and how records change it. The other parts are in
+// `+Heartbeat`, `+Target`, `ConsumerGroupReconciliation`, `+Leaving`, `+Patterns`, `+Describe`, `+Classic` and
+// `+Migration`.
 //
-// Rule: only `replay` changes the durable state. A decision emits a record, which is replayed at once, so that the rest of the
-// decision sees it. All errors are found before the first record. Timers are in memory only.
+// Only `replay` changes the durable state. A decision emits a record, which is replayed immediately, so that the rest
+// of the decision sees it. All errors are found before the first record. Timers are in memory only.
 //
-// There are three epochs. The group epoch rises with each change of members, subscriptions or topics. The epoch of the target
-// assignment is the group epoch for which it was made. The member epoch is the epoch of the target assignment that the member has
-// reached. They begin at 1, with an empty target, as in Kafka since 4.3: 0 is the epoch of a member that joins.
+// There are three epochs. The group epoch increases with each change of members, subscriptions or topics. The epoch of
+// the target assignment is the group epoch for which it was made. The member epoch is the epoch of the target
+// assignment that the member has reached. They begin at 1, with an empty target, as in Kafka since 4.3: 0 is the epoch
+// of a member that joins.
 
 package import Basics
 import Coordination
@@ -24,14 +26,14 @@ package struct ConsumerGroup: Sendable {
     }
 
     package let id: String
-    /// Each decision that changes it raises it.
+    /// The group epoch, which only increases.
     package private(set) var epoch: Int32 = 1
     package private(set) var metadataHash: Int64 = 0
-    /// The epoch for which the target assignment was made. Decisions keep `targetEpoch <= epoch`.
+    /// The epoch for which the target assignment was computed. Decisions keep `targetEpoch <= epoch`.
     package private(set) var targetEpoch: Int32 = 1
-    /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
+    /// When the target assignment was computed; 0 if the next one need not wait for the assignment interval.
     package private(set) var targetTimestamp: Int64 = 0
-    /// In parts, since each change keeps the former group until its records are committed (`CommittedView`).
+    /// Sharded to keep copies cheap, because `CommittedView` retains the previous group until each change commits.
     package private(set) var members: SharedDictionary<String, ConsumerGroupMember> = [:]
     package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
     package private(set) var patterns: [String: ResolvedPattern] = [:]
@@ -45,7 +47,7 @@ package struct ConsumerGroup: Sendable {
     // Derived from the above.
     /// Member ids by instance id.
     private(set) var staticMembers: SharedDictionary<String, String> = [:]
-    /// The member that owns each partition or has still to revoke it.
+    /// The member that owns each partition or has yet to revoke it.
     private(set) var owners: [Uuid: [Int32: String]] = [:]
     /// For each topic the number of members that subscribe to it by name, and of expressions that match it.
     private(set) var subscribedTopics: [String: Int] = [:]
@@ -56,15 +58,15 @@ package struct ConsumerGroup: Sendable {
     private(set) var classicCount = 0
 
     // In memory only.
-    /// Classic members that have not joined since the conversion to a consumer group, and the partitions that had an owner then.
-    /// Such a member may still own partitions that its last generation took from it (KIP-429). So until all have joined, a
-    /// partition without an owner is not free.
+    /// Classic members that have not joined since the conversion to a consumer group, and the partitions that had an
+    /// owner then. Such a member may still own partitions that its last generation took from it (KIP-429). So until all
+    /// have joined, a partition without an owner is not free.
     private var membersToRejoin: Set<String> = []
     private var claimed: [Uuid: Set<Int32>] = [:]
-    /// Member ids that classic members have got and not joined with yet (KIP-394).
+    /// Member IDs that classic members have got and not joined with yet (KIP-394).
     var reservedMemberIds: Set<String> = []
     package var timers = MemberTimers()
-    /// When the topics are checked without a known change; nil if the next heartbeat checks them.
+    /// When the topics are checked even if no change was reported; nil if the next heartbeat checks them.
     var refreshAt: Instant?
     /// Set while expressions are being matched.
     var matching: PatternMatching?
@@ -93,13 +95,13 @@ package struct ConsumerGroup: Sendable {
 
     package var isEmpty: Bool { members.isEmpty }
 
-    /// The members sorted by id, the order of their records.
+    /// The members sorted by ID, the order of their records.
     var sortedMembers: [ConsumerGroupMember] { members.values.sorted { $0.id < $1.id } }
 
     // MARK: Owners
 
     /// The member that owns a partition or may still own it; nil if `memberId` can get it.
-    func currentOwner(_ topic: Uuid, _ partition: Int32, besides memberId: String) -> String? {
+    func currentOwner(_ topic: Uuid, partition: Int32, besides memberId: String) -> String? {
         if let owner = owners[topic]?[partition] { return owner }
         guard !membersToRejoin.isEmpty, claimed[topic]?.contains(partition) != true else { return nil }
         return membersToRejoin.filter { $0 != memberId }.min()
@@ -111,8 +113,8 @@ package struct ConsumerGroup: Sendable {
         claimed = membersToRejoin.isEmpty ? [:] : owners.mapValues { Set($0.keys) }
     }
 
-    /// Whether a heartbeat without news changes nothing: the target assignment is current, no expression is to be matched, and no
-    /// member has yet to join after a conversion.
+    /// Whether an unchanged heartbeat is a no-op: the target assignment is current, there are no regex subscriptions,
+    /// and no member has yet to rejoin after a conversion.
     var hasNoPendingWork: Bool { membersToRejoin.isEmpty && targetEpoch == epoch && patternCounts.isEmpty }
 
     /// Records that a member has reported its partitions or was removed.
@@ -135,50 +137,53 @@ package struct ConsumerGroup: Sendable {
         case .member(let key, let value):
             var member = members[key.memberId] ?? ConsumerGroupMember(id: key.memberId)
             if let value { member.apply(value) }
-            put(key.memberId, value == nil ? nil : member)
+            put(key.memberId, member: value == nil ? nil : member)
         case .target(_, let value):
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
-        case .memberTarget(let key, let value): targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
-        case .memberCurrent(let key, let value): replay(key, value)
-        case .pattern(let key, let value): replay(key, value)
+        case .memberTarget(let key, let value):
+            targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
+        case .memberCurrent(let key, let value): replay(key, value: value)
+        case .pattern(let key, let value): replay(key, value: value)
         default: break
         }
     }
 
     private mutating func replay(
-        _ key: ConsumerGroupCurrentMemberAssignmentKey, _ value: ConsumerGroupCurrentMemberAssignmentValue?
+        _ key: ConsumerGroupCurrentMemberAssignmentKey, value: ConsumerGroupCurrentMemberAssignmentValue?
     ) {
         guard var member = members[key.memberId] ?? value.map({ _ in ConsumerGroupMember(id: key.memberId) }) else {
             return
         }
         if let value { member.apply(value) } else { member.clearAssignment() }
-        put(key.memberId, member)
+        put(key.memberId, member: member)
     }
 
     private mutating func replay(
-        _ key: ConsumerGroupRegularExpressionKey, _ value: ConsumerGroupRegularExpressionValue?
+        _ key: ConsumerGroupRegularExpressionKey, value: ConsumerGroupRegularExpressionValue?
     ) {
-        for topic in patterns[key.regularExpression]?.topics ?? [] { subscribedTopics.count(topic, -1) }
+        for topic in patterns[key.regularExpression]?.topics ?? [] { subscribedTopics.adjustCount(topic, change: -1) }
         patterns[key.regularExpression] = value.map {
             ResolvedPattern(topics: Set($0.topics), version: $0.version, timestamp: $0.timestamp)
         }
-        for topic in patterns[key.regularExpression]?.topics ?? [] { subscribedTopics.count(topic, 1) }
+        for topic in patterns[key.regularExpression]?.topics ?? [] { subscribedTopics.adjustCount(topic, change: 1) }
     }
 
-    /// Replaces or removes the member with this id, and updates the derived state.
-    private mutating func put(_ memberId: String, _ member: ConsumerGroupMember?) {
-        if member == nil, members.count == 1, members[memberId] != nil { history.recordEnd(of: Set(subscribedTopics.keys)) }
+    /// Replaces or removes the member with this ID, and updates the derived state.
+    private mutating func put(_ memberId: String, member: ConsumerGroupMember?) {
+        if member == nil, members.count == 1, members[memberId] != nil {
+            history.recordLastSubscription(of: Set(subscribedTopics.keys))
+        }
         if let old = members.removeValue(forKey: memberId) {
-            count(old, -1)
+            updateCounts(old, change: -1)
             if let name = old.instanceId, staticMembers[name] == memberId { staticMembers[name] = nil }
             for owned in [old.assigned, old.revoking] {
-                for (topic, partitions) in owned { release(topic, partitions.keys, by: memberId) }
+                for (topic, partitions) in owned { release(topic, partitions: partitions.keys, by: memberId) }
             }
         }
         guard let member else { return memberReported(memberId) }
         members[memberId] = member
-        count(member, 1)
+        updateCounts(member, change: 1)
         if let name = member.instanceId { staticMembers[name] = memberId }
         for owned in [member.assigned, member.revoking] {
             for (topic, partitions) in owned {
@@ -187,27 +192,29 @@ package struct ConsumerGroup: Sendable {
         }
     }
 
-    private mutating func release(_ topic: Uuid, _ partitions: some Sequence<Int32>, by memberId: String) {
+    private mutating func release(_ topic: Uuid, partitions: some Sequence<Int32>, by memberId: String) {
         for partition in partitions where owners[topic]?[partition] == memberId {
             owners[topic]?[partition] = nil
         }
         if owners[topic]?.isEmpty ?? false { owners[topic] = nil }
     }
 
-    private mutating func count(_ member: ConsumerGroupMember, _ change: Int) {
-        for topic in member.topics { subscribedTopics.count(topic, change) }
-        if !member.pattern.isEmpty { patternCounts.count(member.pattern, change) }
-        if let assignor = member.assignor { assignorCounts.count(assignor, change) }
+    private mutating func updateCounts(_ member: ConsumerGroupMember, change: Int) {
+        for topic in member.topics { subscribedTopics.adjustCount(topic, change: change) }
+        if !member.pattern.isEmpty { patternCounts.adjustCount(member.pattern, change: change) }
+        if let assignor = member.assignor { assignorCounts.adjustCount(assignor, change: change) }
         guard let classic = member.classic else { return }
         classicCount += change
-        for name in Set(classic.supportedProtocols.map(\.name)) { classicProtocolCounts.count(name, change) }
+        for name in Set(classic.supportedProtocols.map(\.name)) {
+            classicProtocolCounts.adjustCount(name, change: change)
+        }
     }
 }
 
 extension [String: Int] {
     /// Changes a count, and removes it at 0.
-    mutating func count(_ key: String, _ change: Int) {
-        let count = self[key, default: 0] + change
-        self[key] = count == 0 ? nil : count
+    mutating func adjustCount(_ key: String, change: Int) {
+        let adjustCount = self[key, default: 0] + change
+        self[key] = adjustCount == 0 ? nil : adjustCount
     }
 }

@@ -1,6 +1,6 @@
 // A member of a consumer group: its metadata (one record), and its current assignment (another record).
 //
-// Rule: each partition has the epoch in which it was assigned to the member (KIP-1251). Partitions that the member has still to
+// Each partition has the epoch in which it was assigned to the member (KIP-1251). Partitions that the member has yet to
 // revoke are in `revoking`; they are free for others when they are in neither list.
 
 package import Basics
@@ -19,7 +19,7 @@ package struct ConsumerGroupMember: Sendable, Equatable {
         case unrevoked = 1
         /// The member waits for partitions that others have not revoked yet.
         case unreleased = 2
-        /// A state of a later version.
+        /// A state written by a newer release.
         case unknown = 127
     }
 
@@ -49,7 +49,7 @@ package struct ConsumerGroupMember: Sendable, Equatable {
 
     package init(id: String) { self.id = id }
 
-    /// Copies a static member that has returned with another member id.
+    /// Copies a static member that has returned with another member ID.
     init(_ member: ConsumerGroupMember, id: String) {
         self.init(id: id)
         apply(member.metadataRecord)
@@ -64,7 +64,7 @@ package struct ConsumerGroupMember: Sendable, Equatable {
     /// The assigned partitions, without their epochs.
     var assignedPartitions: TopicAssignment { assigned.mapValues { $0.keys.sorted() } }
 
-    /// The partitions that the member may fetch: those assigned to it, and those that it has still to revoke.
+    /// The partitions that the member may fetch: those assigned to it, and those that it has yet to revoke.
     var ownedPartitions: TopicAssignment {
         let all = assigned.merging(revoking) { $0.merging($1) { given, _ in given } }
         return all.mapValues { $0.keys.sorted() }
@@ -137,7 +137,7 @@ package struct ConsumerGroupMember: Sendable, Equatable {
 
     private typealias Listed = ConsumerGroupCurrentMemberAssignmentValue.TopicPartitions
 
-    /// Before KIP-1251 the record has no epochs of partitions; then the member epoch counts for all.
+    /// Records from before KIP-1251 have no per-partition epochs, so the member epoch is used.
     private static func owned(_ listed: [Listed], epoch: Int32) -> OwnedPartitions {
         var owned: OwnedPartitions = [:]
         for topic in listed {
@@ -165,6 +165,11 @@ extension ConsumerGroupMemberMetadataValue.ClassicMemberMetadata {
     init(sessionTimeoutMs: Int32, protocols: [MemberProtocol]) {
         self.init()
         self.sessionTimeoutMs = sessionTimeoutMs
-        supportedProtocols = protocols.map { entry in .init { ($0.name, $0.metadata) = (entry.name, entry.metadata) } }
+        supportedProtocols = protocols.map { entry in
+            .init {
+                $0.name = entry.name
+                $0.metadata = entry.metadata
+            }
+        }
     }
 }

@@ -1,10 +1,11 @@
-// Reconciliation: how a member gets from its current assignment to its target assignment, one step per heartbeat (KIP-848).
+// Reconciliation: how a member gets from its current assignment to its target assignment, one step per heartbeat
+// (KIP-848).
 //
 //     stable ─ new target ─▶ unrevoked ─ it has revoked ─▶ unreleased ─ others have, too ─▶ stable
 //
-// Rule: a partition is assigned to a member only when it has no owner, and a member owns a partition until it has reported that
-// it revoked it. So a partition never has two owners. A member keeps its epoch while it revokes, since its commits for those
-// partitions must be valid. It enters the epoch of the target with the first step after that.
+// A partition is assigned to a member only when it has no owner, and a member owns a partition until it has reported
+// that it revoked it. So a partition never has two owners. A member keeps its epoch while it revokes, since its commits
+// for those partitions must be valid. It enters the epoch of the target with the first step after that.
 
 import Basics
 
@@ -33,7 +34,7 @@ struct ConsumerGroupReconciliation {
             return reconciled()
         case .unreleased: return reconciled()
         case .unknown:
-            // The member has revoked all partitions: else its heartbeat would have been rejected.
+            // The member has revoked all partitions: otherwise its heartbeat would have been rejected.
             var start = member
             start.epoch = targetEpoch
             return reconciled(from: start)

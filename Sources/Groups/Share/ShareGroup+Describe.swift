@@ -1,4 +1,4 @@
-// What tools see of a share group.
+// Share group descriptions for admin tools.
 
 import Basics
 import ClusterImage
@@ -6,7 +6,7 @@ import Coordination
 package import WireProtocol
 
 extension ShareGroup {
-    /// The state of the group, in Kafka's words.
+    /// Kafka's name for the group's state.
     package var stateName: String { isDeleted ? "Dead" : members.isEmpty ? "Empty" : "Stable" }
 
     package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "share", state: stateName) }
@@ -35,11 +35,12 @@ extension ShareGroup {
 
     func explained(_ context: GroupContext) -> GroupExplanation {
         GroupExplanation(
-            type: "share", state: stateName, isPaused: false, ownsNothing: members.values.allSatisfy(\.assigned.isEmpty),
+            type: "share", state: stateName, isPaused: false,
+            ownsNothing: members.values.allSatisfy(\.assigned.isEmpty),
             events: history.events,
             members: sortedMembers.map { member in
                 GroupExplanation.Member(
-                    id: member.id, silence: history.silence(of: member.id, context.moment),
+                    id: member.id, heartbeatAge: history.heartbeatAge(of: member.id, moment: context.moment),
                     sessionTimeout: context.settings.share.sessionTimeout)
             })
     }

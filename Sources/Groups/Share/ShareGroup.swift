@@ -1,9 +1,10 @@
-// A share group (KIP-932): several members can have the same partition, and share its records. The group assigns the partitions;
-// the leader of a partition decides which member gets which record. This file has the state and how records change it.
+// A share group (KIP-932): several members can have the same partition, and share its records. The group assigns the
+// partitions; the leader of a partition decides which member gets which record. This file has the state and how records
+// change it.
 //
-// Rule: only `replay` changes the durable state, as in `ConsumerGroup`, whose epochs this group has, too. A member gets its
-// target assignment at once, since no other member has to revoke anything first. Partitions are assigned when the share
-// coordinator has a state of them.
+// Only `replay` changes the durable state, as in `ConsumerGroup`, whose epochs this group has, too. A member gets its
+// target assignment immediately, since no other member has to revoke anything first. Partitions are assigned when the
+// share coordinator has a state of them.
 
 package import Basics
 import ClusterImage
@@ -12,12 +13,12 @@ import WireProtocol
 
 package struct ShareGroup: Sendable {
     package let id: String
-    /// Each decision that changes it raises it.
+    /// The group epoch, which only increases.
     package private(set) var epoch: Int32 = 1
     package private(set) var metadataHash: Int64 = 0
-    /// The epoch for which the target assignment was made. Decisions keep `targetEpoch <= epoch`.
+    /// The epoch for which the target assignment was computed. Decisions keep `targetEpoch <= epoch`.
     package private(set) var targetEpoch: Int32 = 1
-    /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
+    /// When the target assignment was computed; 0 if the next one need not wait for the assignment interval.
     package private(set) var targetTimestamp: Int64 = 0
     package private(set) var members: SharedDictionary<String, ShareGroupMember> = [:]
     package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
@@ -27,12 +28,13 @@ package struct ShareGroup: Sendable {
     private(set) var subscribedTopics: [String: Int] = [:]
 
     // In memory only.
-    /// Whether there is a record since the last comparison of the target assignments with the partitions that have a state.
+    /// Whether there is a record since the last comparison of the target assignments with the partitions that have a
+    /// state.
     var mustCompareTargets = true
     var sessions = MemberTimers()
-    /// Partitions whose states begin, or are deleted, at this moment.
+    /// Partitions whose state is being initialized or deleted.
     var attempts: [Uuid: [Int32: StateAttempt]] = [:]
-    /// When the topics are checked without a known change; nil if the next heartbeat checks them.
+    /// When the topics are checked even if no change was reported; nil if the next heartbeat checks them.
     var refreshAt: Instant?
     package internal(set) var history = GroupHistory()
 
@@ -50,7 +52,7 @@ package struct ShareGroup: Sendable {
         .union(partitions.deleting.values)
     }
 
-    /// The group without what has no records.
+    /// A copy without sessions, pending state changes and history, which are not persisted.
     var withoutTimers: ShareGroup {
         var group = self
         group.sessions = MemberTimers()
@@ -60,7 +62,7 @@ package struct ShareGroup: Sendable {
     }
 
     struct StateAttempt: Sendable {
-        /// The epoch with which the state begins; nil if it is deleted.
+        /// The epoch of the initialization; nil for a deletion.
         var epoch: Int32?
         var since: Instant
     }
@@ -78,7 +80,7 @@ package struct ShareGroup: Sendable {
         case .shareMember(let key, let value):
             var member = members[key.memberId] ?? ShareGroupMember(id: key.memberId)
             if let value { member.apply(value) }
-            put(key.memberId, value == nil ? nil : member)
+            put(key.memberId, member: value == nil ? nil : member)
         case .shareTarget(_, let value):
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
@@ -88,26 +90,31 @@ package struct ShareGroup: Sendable {
             guard value != nil || members[key.memberId] != nil else { return }
             var member = members[key.memberId] ?? ShareGroupMember(id: key.memberId)
             member.apply(value)
-            put(key.memberId, member)
-        case .sharePartitions(_, let value): partitions = value.map { ShareGroupPartitions($0) } ?? ShareGroupPartitions()
+            put(key.memberId, member: member)
+        case .sharePartitions(_, let value):
+            partitions = value.map { ShareGroupPartitions($0) } ?? ShareGroupPartitions()
         default: break
         }
     }
 
-    private mutating func put(_ memberId: String, _ member: ShareGroupMember?) {
-        for topic in members[memberId]?.topics ?? [] { subscribedTopics.count(topic, -1) }
+    private mutating func put(_ memberId: String, member: ShareGroupMember?) {
+        for topic in members[memberId]?.topics ?? [] { subscribedTopics.adjustCount(topic, change: -1) }
         members[memberId] = member
-        for topic in member?.topics ?? [] { subscribedTopics.count(topic, 1) }
+        for topic in member?.topics ?? [] { subscribedTopics.adjustCount(topic, change: 1) }
     }
 
     /// A coordinator has read the group from its log. Topics may have been deleted while nobody coordinated the group.
-    mutating func loaded(_ context: GroupContext, _ result: inout GroupResult) {
+    mutating func loaded(_ context: GroupContext, result: inout GroupResult) {
         let timeout = context.forGroup(id).settings.share.sessionTimeout
-        for memberId in members.keys { sessions.set(.session, memberId, context.moment.now + timeout) }
-        removeDeletedTopics(context.image, &result)
-        // The former coordinator may still delete these states. They must not begin before it has given up.
+        for memberId in members.keys {
+            sessions.set(.session, memberId: memberId, deadline: context.moment.now + timeout)
+        }
+        removeDeletedTopics(context.image, result: &result)
+        // The previous coordinator may still be deleting this state. Do not reinitialize it until that attempt has
+        // timed out.
         for id in partitions.deleting.keys {
-            beginAttempt(id, (context.image.topics[id]?.partitions ?? [:]).keys, epoch: nil, context.moment)
+            beginAttempt(
+                id, partitions: (context.image.topics[id]?.partitions ?? [:]).keys, epoch: nil, moment: context.moment)
         }
     }
 }

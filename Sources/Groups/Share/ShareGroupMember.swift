@@ -1,4 +1,4 @@
-// A member of a share group. It gets its target assignment at once: several members may have the same partition.
+// A member of a share group. It gets its target assignment immediately: several members may have the same partition.
 
 import Basics
 import WireProtocol

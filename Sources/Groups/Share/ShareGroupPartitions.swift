@@ -1,8 +1,9 @@
-// The partitions of which a share group has a state at the share coordinator. Only these are assigned.
+// Tracks which of a share group's partitions have state at the share coordinator. Only initialized partitions are
+// assigned.
 //
-// Rule: the partitions of a new topic begin where `share.auto.offset.reset` says. Partitions that are added to a known topic
-// begin with their first record, however late they are noticed. The record remembers which ones are such, so that a repeated
-// attempt begins there, too.
+// Partitions of a new topic start according to `share.auto.offset.reset`. Partitions added to a known topic start at
+// their first record, however late they are discovered. The record persists this distinction, so a retry uses the same
+// start.
 
 import Basics
 import ClusterImage
@@ -12,7 +13,7 @@ struct ShareGroupPartitions: Hashable, Sendable {
     struct Topic: Hashable, Sendable {
         var name: String
         var partitions: Set<Int32>
-        /// Those that begin with their first record.
+        /// Partitions added to a known topic, which start at their first record.
         var added: Set<Int32> = []
     }
 
@@ -34,12 +35,13 @@ struct ShareGroupPartitions: Hashable, Sendable {
 
     // MARK: Changes
 
-    /// Adds the partitions of `topic` that are neither initialized nor in `fresh`, which are those that another attempt
-    /// initializes, or that are not to begin now. Returns where each begins: nil stands for the settings of the group.
-    mutating func begin(_ topic: TopicImage, besides fresh: Set<Int32>) -> [Int32: Int64?] {
+    /// Marks the uninitialized partitions of `topic` as initializing, except those in `excluded` (deferred, or covered
+    /// by another attempt). Returns their start offsets; nil means that the group's settings apply.
+    mutating func markInitializing(_ topic: TopicImage, besides excluded: Set<Int32>) -> [Int32: Int64?] {
         let isKnown = knows(topic.id)
         let before = initializing[topic.id]
-        let missing = Set(topic.partitions.keys).subtracting(initialized[topic.id]?.partitions ?? []).subtracting(fresh)
+        let missing = Set(topic.partitions.keys).subtracting(initialized[topic.id]?.partitions ?? []).subtracting(
+            excluded)
         guard !missing.isEmpty else { return [:] }
         var entry = before ?? Topic(name: topic.name, partitions: [])
         if isKnown { entry.added.formUnion(missing.subtracting(before?.partitions ?? [])) }
@@ -49,8 +51,7 @@ struct ShareGroupPartitions: Hashable, Sendable {
         return Dictionary(uniqueKeysWithValues: missing.map { ($0, entry.added.contains($0) ? 0 : nil) })
     }
 
-    /// The partitions have a state now.
-    mutating func finish(_ partitions: [Uuid: Set<Int32>]) {
+    mutating func markInitialized(_ partitions: [Uuid: Set<Int32>]) {
         for (id, done) in partitions {
             guard var entry = initializing[id] else { continue }
             let found = entry.partitions.intersection(done)
@@ -78,7 +79,10 @@ extension ShareGroupPartitions {
         func topics(_ infos: [Info]) -> [Uuid: Topic] {
             Dictionary(
                 infos.map {
-                    ($0.topicId, Topic(name: $0.topicName, partitions: Set($0.partitions), added: Set($0.addedPartitions)))
+                    (
+                        $0.topicId,
+                        Topic(name: $0.topicName, partitions: Set($0.partitions), added: Set($0.addedPartitions))
+                    )
                 }
             ) { _, last in last }
         }

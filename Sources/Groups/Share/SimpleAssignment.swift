@@ -1,8 +1,8 @@
-// The assignor `simple` of share groups: every partition has a member, every member has work, and the members of a partition
-// share its records.
+// The assignor `simple` of share groups: every partition has a member, every member has work, and the members of a
+// partition share its records.
 //
-// Rule: the numbers of partitions of two members differ by at most one; then members keep what they have. With more members than
-// partitions each partition has as many members as it takes to give all of them one.
+// The numbers of partitions of two members differ by at most one; then members keep what they have. With more members
+// than partitions each partition has as many members as it takes to give all of them one.
 
 package import Basics
 
@@ -23,8 +23,8 @@ package enum SimpleAssignment {
     package static func assign(_ partitions: [Uuid: [Int32]], to members: [Member]) -> [TopicAssignment] {
         var assignments = [TopicAssignment](repeating: [:], count: members.count)
         let topics = partitions.keys.sorted()
-        let areAlike = members.allSatisfy { $0.topics == members.first?.topics }
-        for group in areAlike ? [topics] : topics.map({ [$0] }) {
+        let isHomogeneous = members.allSatisfy { $0.topics == members.first?.topics }
+        for group in isHomogeneous ? [topics] : topics.map({ [$0] }) {
             let subscribers = members.indices.filter { index in group.contains { members[index].topics.contains($0) } }
             let slots = group.filter { topic in subscribers.first.map { members[$0].topics.contains(topic) } ?? false }
                 .flatMap { topic in (partitions[topic] ?? []).sorted().map { Slot(topic: topic, partition: $0) } }
@@ -51,32 +51,36 @@ package enum SimpleAssignment {
         private let slots: [Slot]
         /// The number of members of each partition.
         private var holders: [Int]
-        /// The most members that a partition may have.
-        private let holdersMax: Int
+        /// The maximum number of members that a partition may have.
+        private let maxHolders: Int
         private(set) var owned: [Set<Int>]
         /// How many more partitions each member can get.
-        private var room: [Int]
+        private var capacity: [Int]
 
         init(_ slots: [Slot], members: Int) {
             self.slots = slots
             holders = [Int](repeating: 0, count: slots.count)
-            holdersMax = (members + slots.count - 1) / slots.count
+            maxHolders = (members + slots.count - 1) / slots.count
             owned = [Set<Int>](repeating: [], count: members)
-            room = [Int](repeating: 0, count: members)
+            capacity = [Int](repeating: 0, count: members)
         }
 
         mutating func keep(_ current: [TopicAssignment]) {
             let positions = Dictionary(uniqueKeysWithValues: slots.enumerated().map { ($1, $0) })
             let known = current.map { assignment in
-                assignment.flatMap { topic, partitions in partitions.compactMap { positions[Slot(topic: topic, partition: $0)] } }
-                    .sorted()
+                assignment.flatMap { topic, partitions in
+                    partitions.compactMap { positions[Slot(topic: topic, partition: $0)] }
+                }
+                .sorted()
             }
-            // Of unequal numbers the greater ones go to members that have more.
+            // If the quotas are unequal, members that already own more partitions get the larger ones.
             let order = known.indices.sorted { (known[$1].count, $0) < (known[$0].count, $1) }
-            let total = holdersMax * slots.count
+            let total = maxHolders * slots.count
             for (rank, member) in order.enumerated() {
-                room[member] = total / order.count + (rank < total % order.count ? 1 : 0)
-                for slot in known[member] where room[member] > 0 && holders[slot] < holdersMax { give(slot, to: member) }
+                capacity[member] = total / order.count + (rank < total % order.count ? 1 : 0)
+                for slot in known[member] where capacity[member] > 0 && holders[slot] < maxHolders {
+                    give(slot, to: member)
+                }
             }
         }
 
@@ -84,14 +88,14 @@ package enum SimpleAssignment {
             // Partitions without a member come first, so that none is left over.
             for slot in slots.indices where holders[slot] == 0 { findMember(for: slot) }
             for slot in slots.indices {
-                while holders[slot] < holdersMax, findMember(for: slot) {}
+                while holders[slot] < maxHolders, findMember(for: slot) {}
             }
         }
 
         @discardableResult
         private mutating func findMember(for slot: Int) -> Bool {
-            let free = room.indices.filter { room[$0] > 0 && !owned[$0].contains(slot) }
-            guard let member = free.max(by: { (room[$0], $1) < (room[$1], $0) }) else { return false }
+            let free = capacity.indices.filter { capacity[$0] > 0 && !owned[$0].contains(slot) }
+            guard let member = free.max(by: { (capacity[$0], $1) < (capacity[$1], $0) }) else { return false }
             give(slot, to: member)
             return true
         }
@@ -100,7 +104,7 @@ package enum SimpleAssignment {
             let isNew = owned[member].insert(slot).inserted
             guard isNew else { return }
             holders[slot] += 1
-            room[member] -= 1
+            capacity[member] -= 1
         }
     }
 }

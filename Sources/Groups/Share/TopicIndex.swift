@@ -1,4 +1,4 @@
-// Which groups have to do with which topics, so that the change of a topic visits only these.
+// An index from topics to the groups that use them, so a topic change visits only the affected groups.
 
 struct TopicIndex: Sendable {
     private var groups: [String: Set<String>] = [:]

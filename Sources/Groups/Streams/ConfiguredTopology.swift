@@ -1,14 +1,17 @@
-// A topology held against the topics of the cluster: how many tasks each subtopology has, how many partitions its internal topics need,
-// or why the group is not ready.
+// A streams topology resolved against the cluster's topics: the task count of each subtopology and the partition counts
+// of its internal topics, or the reason why the group is not ready.
 //
-// Rule: the steps and their texts are Kafka's, and the first problem counts. Source topics must exist. A repartition topic has the given
-// number of partitions, or as many as the largest topic that its writer reads. Topics of a copartition group must agree, and source
-// topics decide. A changelog topic has a partition for each task. Last, the internal topics must exist with these numbers.
+// The checks and messages match Kafka's, and the first failure is reported:
+// - Source topics must exist.
+// - A repartition topic has its specified partition count, or that of the largest topic that its writer reads.
+// - Topics in a copartition group must have equal counts, and source topics take precedence.
+// - A changelog topic has one partition per task.
+// - The internal topics must exist with these counts.
 
 import ClusterImage
 import WireProtocol
 
-/// What a response tells a member besides its tasks. The codes are those of the protocol.
+/// A status in a StreamsGroupHeartbeat response. The codes are wire values.
 struct StreamsStatus: Error, Equatable, Sendable {
     enum Code: Int8, Sendable {
         case staleTopology
@@ -23,12 +26,15 @@ struct StreamsStatus: Error, Equatable, Sendable {
     var code: Code
     var detail: String
 
-    init(_ code: Code, _ detail: String) { (self.code, self.detail) = (code, detail) }
+    init(_ code: Code, detail: String) {
+        self.code = code
+        self.detail = detail
+    }
 }
 
 struct ConfiguredTopology: Sendable {
-    /// The most partitions that all tasks read together. So the tasks of a member fit into one record.
-    static let readPartitionsMax = 50_000
+    /// The maximum total of input partitions, which ensures that a member's tasks fit in one record.
+    static let maxReadPartitions = 50_000
 
     /// Why the group has no tasks; nil if it is ready.
     private(set) var problem: StreamsStatus?
@@ -42,45 +48,52 @@ struct ConfiguredTopology: Sendable {
     let hash: Int64
 
     /// Throws if no topics could make the topology work.
-    init(_ topology: Topology, _ image: ClusterImage) throws(GroupError) {
-        try topology.checkParts()
+    init(_ topology: Topology, image: ClusterImage) throws(GroupError) {
+        try topology.validateSubtopologies()
         hash = SubscriptionHash.of(topology.requiredTopics, in: image)
         let sources = Set(topology.subtopologies.flatMap(\.sourceTopics))
-        // A missing topic counts for now, so that a topology with a loop is never stored.
+        // Assume one partition for a missing topic, so that a cyclic topology is still detected and never stored.
         for name in sources { partitions[name] = image.topic(named: name)?.partitions.count ?? 1 }
         try countRepartitions(topology)
         do throws(StreamsStatus) {
             let missing = sources.filter { image.topic(named: $0) == nil }.sorted()
             guard missing.isEmpty else {
-                throw StreamsStatus(.missingSourceTopics, "Source topics \(missing.summary) are missing.")
+                throw StreamsStatus(.missingSourceTopics, detail: "Source topics \(missing.summary) are missing.")
             }
-            for part in topology.subtopologies {
-                for group in part.copartitionGroups { try align(group, of: part) }
+            for subtopology in topology.subtopologies {
+                for group in subtopology.copartitionGroups { try enforceCopartitioning(group, of: subtopology) }
             }
             let counts = try countTasks(topology)
-            try findInternalTopics(topology, image)
+            try findInternalTopics(topology, image: image)
             if missingTopics.isEmpty {
                 taskCounts = counts
             } else {
-                problem = StreamsStatus(.missingInternalTopics, "Internal topics are missing: \(missingTopics.map(\.name).summary)")
+                problem = StreamsStatus(
+                    .missingInternalTopics, detail: "Internal topics are missing: \(missingTopics.map(\.name).summary)")
             }
         } catch {
-            (problem, partitions, missingTopics) = (error, [:], [])
+            problem = error
+            partitions = [:]
+            missingTopics = []
         }
     }
 
     private mutating func countRepartitions(_ topology: Topology) throws(GroupError) {
         let read = topology.subtopologies.flatMap(\.repartitionSourceTopics)
         for topic in read where topic.partitions > 0 { partitions[topic.name] = Int(topic.partitions) }
-        var writers = topology.subtopologies.filter { part in part.repartitionSinkTopics.contains { partitions[$0] == nil } }
+        var writers = topology.subtopologies.filter { subtopology in
+            subtopology.repartitionSinkTopics.contains { partitions[$0] == nil }
+        }
         while !writers.isEmpty {
             var waiting: [Topology.Subtopology] = []
-            for part in writers {
-                guard let count = largestCount(part) else {
-                    if part.repartitionSinkTopics.contains(where: { partitions[$0] == nil }) { waiting.append(part) }
+            for subtopology in writers {
+                guard let count = largestCount(subtopology) else {
+                    if subtopology.repartitionSinkTopics.contains(where: { partitions[$0] == nil }) {
+                        waiting.append(subtopology)
+                    }
                     continue
                 }
-                for name in part.repartitionSinkTopics where partitions[name] == nil { partitions[name] = count }
+                for name in subtopology.repartitionSinkTopics where partitions[name] == nil { partitions[name] = count }
             }
             guard waiting.count < writers.count else {
                 throw .invalidTopology(
@@ -96,27 +109,34 @@ struct ConfiguredTopology: Sendable {
         }
     }
 
-    /// The most partitions among the topics that a subtopology reads; nil if no number is known yet.
-    private func largestCount(_ part: Topology.Subtopology) -> Int? { part.readTopics.compactMap { partitions[$0] }.max() }
+    /// The maximum number of partitions among the topics that a subtopology reads; nil if no number is known yet.
+    private func largestCount(_ subtopology: Topology.Subtopology) -> Int? {
+        subtopology.readTopics.compactMap { partitions[$0] }.max()
+    }
 
     /// Gives the repartition topics of a copartition group one number of partitions.
-    private mutating func align(_ group: Topology.CopartitionGroup, of part: Topology.Subtopology) throws(StreamsStatus) {
-        let sources = group.sourceTopics.map { part.sourceTopics[Int($0)] }
-        let repartitions = group.repartitionSourceTopics.map { part.repartitionSourceTopics[Int($0)] }
+    private mutating func enforceCopartitioning(
+        _ group: Topology.CopartitionGroup, of subtopology: Topology.Subtopology
+    ) throws(StreamsStatus) {
+        let sources = group.sourceTopics.map { subtopology.sourceTopics[Int($0)] }
+        let repartitions = group.repartitionSourceTopics.map { subtopology.repartitionSourceTopics[Int($0)] }
         let deciding = sources.isEmpty ? repartitions.filter { $0.partitions > 0 }.map(\.name) : sources
         guard Set(deciding.map { partitions[$0] }).count <= 1 else {
             let counts = deciding.sortedUnique().map { "\($0)=\(partitions[$0] ?? 0)" }.joined(separator: ", ")
             throw StreamsStatus(
-                .incorrectlyPartitionedTopics, "Following topics do not have the same number of partitions: [{\(counts)}]")
+                .incorrectlyPartitionedTopics,
+                detail: "Following topics do not have the same number of partitions: [{\(counts)}]")
         }
-        guard let count = (deciding.isEmpty ? repartitions.map(\.name) : deciding).compactMap({ partitions[$0] }).max() else {
+        guard let count = (deciding.isEmpty ? repartitions.map(\.name) : deciding).compactMap({ partitions[$0] }).max()
+        else {
             return
         }
         for topic in repartitions {
             guard topic.partitions == 0 || Int(topic.partitions) == count else {
                 throw StreamsStatus(
                     .incorrectlyPartitionedTopics,
-                    "Number of partitions [\(topic.partitions)] of repartition topic [\(topic.name)] doesn't match number of "
+                    detail:
+                        "Number of partitions [\(topic.partitions)] of repartition topic [\(topic.name)] doesn't match number of "
                         + "partitions [\(count)] of the source topic.")
             }
             partitions[topic.name] = count
@@ -126,25 +146,29 @@ struct ConfiguredTopology: Sendable {
     /// Returns the number of tasks of each subtopology, and gives the changelog topics their partitions.
     private mutating func countTasks(_ topology: Topology) throws(StreamsStatus) -> [String: Int] {
         let read = topology.subtopologies.flatMap(\.readTopics).reduce(0) { $0 + (partitions[$1] ?? 0) }
-        guard read <= ConfiguredTopology.readPartitionsMax else {
+        guard read <= ConfiguredTopology.maxReadPartitions else {
             throw StreamsStatus(
                 .incorrectlyPartitionedTopics,
-                "The tasks would read \(read) partitions. At most \(ConfiguredTopology.readPartitionsMax) are possible: use topics "
+                detail:
+                    "The tasks would read \(read) partitions. At most \(ConfiguredTopology.maxReadPartitions) are possible: use topics "
                     + "with fewer partitions, or divide the application.")
         }
         var (tasks, changelogs): ([String: Int], [String: Int]) = ([:], [:])
-        for part in topology.subtopologies {
-            let count = largestCount(part) ?? 0
-            tasks[part.subtopologyId] = count
-            for topic in part.stateChangelogTopics { changelogs[topic.name] = max(count, changelogs[topic.name] ?? 0) }
+        for subtopology in topology.subtopologies {
+            let count = largestCount(subtopology) ?? 0
+            tasks[subtopology.subtopologyId] = count
+            for topic in subtopology.stateChangelogTopics {
+                changelogs[topic.name] = max(count, changelogs[topic.name] ?? 0)
+            }
         }
         partitions.merge(changelogs) { _, needed in needed }
         return tasks
     }
 
-    private mutating func findInternalTopics(_ topology: Topology, _ image: ClusterImage) throws(StreamsStatus) {
+    private mutating func findInternalTopics(_ topology: Topology, image: ClusterImage) throws(StreamsStatus) {
         var seen: Set<String> = []
-        for var topic in topology.internalTopics.sorted(by: { $0.name < $1.name }) where seen.insert(topic.name).inserted {
+        for var topic in topology.internalTopics.sorted(by: { $0.name < $1.name })
+        where seen.insert(topic.name).inserted {
             let needed = partitions[topic.name] ?? 0
             guard let found = image.topic(named: topic.name)?.partitions.count else {
                 topic.partitions = Int32(clamping: needed)
@@ -154,7 +178,9 @@ struct ConfiguredTopology: Sendable {
             guard found == needed else {
                 throw StreamsStatus(
                     .incorrectlyPartitionedTopics,
-                    "Existing topic \(topic.name) has different number of partitions: expected \(needed), found \(found)")
+                    detail:
+                        "Existing topic \(topic.name) has different number of partitions: expected \(needed), found \(found)"
+                )
             }
         }
     }

@@ -1,11 +1,11 @@
-// What tools and metrics learn of a streams group.
+// Streams group descriptions for admin tools and metrics.
 
 package import Basics
 import ClusterImage
 import Coordination
 import WireProtocol
 
-/// What metrics tell of a streams group with members.
+/// Metrics for a non-empty streams group.
 package struct StreamsSample: Sendable {
     package var group: String
     /// The number of tasks that members have, by role.
@@ -17,7 +17,7 @@ package struct StreamsSample: Sendable {
 extension StreamsGroup {
     private typealias Described = StreamsGroupDescribeResponse
 
-    /// The state of the group, in Kafka's words.
+    /// Kafka's name for the group's state.
     package var stateName: String {
         if members.isEmpty { return "Empty" }
         if !isReady { return "NotReady" }
@@ -43,10 +43,11 @@ extension StreamsGroup {
 
     func explained(_ context: GroupContext) -> GroupExplanation {
         var explanation = GroupExplanation(
-            type: "streams", state: stateName, isPaused: context.isPaused, ownsNothing: owners.isEmpty, events: history.events,
+            type: "streams", state: stateName, isPaused: context.isPaused, ownsNothing: owners.isEmpty,
+            events: history.events,
             members: sortedMembers.map { member in
                 GroupExplanation.Member(
-                    id: member.id, silence: history.silence(of: member.id, context.moment),
+                    id: member.id, heartbeatAge: history.heartbeatAge(of: member.id, moment: context.moment),
                     sessionTimeout: context.settings.streams.sessionTimeout,
                     isAwaited: context.isPaused && !member.ownedTasks.isEmpty)
             })
@@ -54,25 +55,29 @@ extension StreamsGroup {
         return explanation
     }
 
-    /// Why the application does not run, and what helps. An application ends by itself for some of these reasons, so an empty group has
-    /// them, too.
+    /// Why the application is not running, and how to fix it. Also reported for empty groups, because some problems
+    /// make the application exit.
     private func problem(_ image: ClusterImage) -> GroupExplanation.Problem? {
         if let status = shutdownStatus {
             return .init(
-                reason: status.detail, remedy: "See the log of that member. Start the application when all members have gone.")
+                reason: status.detail,
+                remedy: "See the log of that member. Start the application when all members have gone.")
         }
-        guard let status = topology.flatMap({ try? ConfiguredTopology($0, image) })?.problem else { return nil }
+        guard let status = topology.flatMap({ try? ConfiguredTopology($0, image: image) })?.problem else { return nil }
         switch status.code {
         case .missingSourceTopics: return .init(reason: status.detail, remedy: "Create them with martlet topic create.")
         case .missingInternalTopics:
             guard !members.isEmpty || !creation.failure.isEmpty else { return nil }
             return .init(
                 reason: status.detail + creation.failure,
-                remedy: "The application creates them if it has the right CREATE, and its settings for them are possible.")
+                remedy:
+                    "The application creates them if it has the right CREATE, and its settings for them are possible.")
         default:
             return .init(
                 reason: status.detail,
-                remedy: "Topics that are joined need equally many partitions, and internal topics as many as their sources.")
+                remedy:
+                    "Topics that are joined need equally many partitions, and internal topics as many as their sources."
+            )
         }
     }
 
@@ -80,10 +85,16 @@ extension StreamsGroup {
 
     var described: StreamsGroupDescribeResponse.DescribedGroup {
         Described.DescribedGroup {
-            ($0.groupId, $0.groupState, $0.assignorName) = (id, stateName, "sticky")
-            ($0.groupEpoch, $0.assignmentEpoch) = (epoch, targetEpoch)
+            $0.groupId = id
+            $0.groupState = stateName
+            $0.assignorName = "sticky"
+            $0.groupEpoch = epoch
+            $0.assignmentEpoch = targetEpoch
             $0.topology = topology.map { topology in
-                Described.Topology { ($0.epoch, $0.subtopologies) = (topology.epoch, topology.sortedSubtopologies.map(describe)) }
+                Described.Topology {
+                    $0.epoch = topology.epoch
+                    $0.subtopologies = topology.sortedSubtopologies.map(describe)
+                }
             }
             $0.members = sortedMembers.map(describe)
         }
@@ -93,15 +104,22 @@ extension StreamsGroup {
         func describe(_ topics: [Topology.TopicInfo]) -> [Described.TopicInfo] {
             topics.sorted { $0.name < $1.name }.map { topic in
                 Described.TopicInfo {
-                    ($0.name, $0.replicationFactor) = (topic.name, topic.replicationFactor)
+                    $0.name = topic.name
+                    $0.replicationFactor = topic.replicationFactor
                     $0.partitions = configured?.partitions[topic.name].map { Int32(clamping: $0) } ?? topic.partitions
-                    $0.topicConfigs = topic.topicConfigs.map { entry in .init { ($0.key, $0.value) = (entry.key, entry.value) } }
+                    $0.topicConfigs = topic.topicConfigs.map { entry in
+                        .init {
+                            $0.key = entry.key
+                            $0.value = entry.value
+                        }
+                    }
                 }
             }
         }
         return Described.Subtopology {
             $0.subtopologyId = part.subtopologyId
-            ($0.sourceTopics, $0.repartitionSinkTopics) = (part.sourceTopics.sorted(), part.repartitionSinkTopics.sorted())
+            $0.sourceTopics = part.sourceTopics.sorted()
+            $0.repartitionSinkTopics = part.repartitionSinkTopics.sorted()
             $0.stateChangelogTopics = describe(part.stateChangelogTopics)
             $0.repartitionSourceTopics = describe(part.repartitionSourceTopics)
         }
@@ -110,22 +128,42 @@ extension StreamsGroup {
     private func describe(_ member: StreamsMember) -> Described.Member {
         func assignment(_ tasks: Tasks) -> Described.Assignment {
             Described.Assignment {
-                ($0.activeTasks, $0.standbyTasks) = (tasks.listed(.active), tasks.listed(.standby))
+                $0.activeTasks = tasks.listed(.active)
+                $0.standbyTasks = tasks.listed(.standby)
                 $0.warmupTasks = tasks.listed(.warmup)
             }
         }
         func offsets(_ reported: [TaskId: Int64]?) -> [Described.TaskOffset] {
             (reported ?? [:]).sorted { $0.key < $1.key }.map { task, offset in
-                Described.TaskOffset { ($0.subtopologyId, $0.partition, $0.offset) = (task.subtopology, task.partition, offset) }
+                Described.TaskOffset {
+                    $0.subtopologyId = task.subtopology
+                    $0.partition = task.partition
+                    $0.offset = offset
+                }
             }
         }
-        let said = member.metadata
+        let memberMetadata = member.metadata
         return Described.Member {
-            ($0.memberId, $0.memberEpoch, $0.instanceId, $0.rackId) = (member.id, member.epoch, said.instanceId, said.rackId)
-            ($0.clientId, $0.clientHost) = (said.clientId, said.clientHost)
-            ($0.topologyEpoch, $0.processId) = (said.topologyEpoch, said.processId)
-            $0.userEndpoint = said.userEndpoint.map { endpoint in .init { ($0.host, $0.port) = (endpoint.host, endpoint.port) } }
-            $0.clientTags = said.clientTags.map { tag in .init { ($0.key, $0.value) = (tag.key, tag.value) } }
+            $0.memberId = member.id
+            $0.memberEpoch = member.epoch
+            $0.instanceId = memberMetadata.instanceId
+            $0.rackId = memberMetadata.rackId
+            $0.clientId = memberMetadata.clientId
+            $0.clientHost = memberMetadata.clientHost
+            $0.topologyEpoch = memberMetadata.topologyEpoch
+            $0.processId = memberMetadata.processId
+            $0.userEndpoint = memberMetadata.userEndpoint.map { endpoint in
+                .init {
+                    $0.host = endpoint.host
+                    $0.port = endpoint.port
+                }
+            }
+            $0.clientTags = memberMetadata.clientTags.map { tag in
+                .init {
+                    $0.key = tag.key
+                    $0.value = tag.value
+                }
+            }
             $0.taskOffsets = offsets(taskOffsets[member.id]?.current)
             $0.taskEndOffsets = offsets(taskOffsets[member.id]?.end)
             $0.assignment = assignment(member.assigned)

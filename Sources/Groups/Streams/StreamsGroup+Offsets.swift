@@ -1,19 +1,21 @@
 // Which members of a streams group may commit and fetch offsets.
 //
-// Rule: a commit for a partition is valid in the member's present epoch, and in an older one if the member already had the task of the
-// partition then: the response with the new epoch may still be on its way.
+// A commit for a partition is valid in the member's current epoch, and in an older one if the member already had the
+// task of the partition then: the response with the new epoch may still be in flight.
 
 import Basics
 import WireProtocol
 
 extension StreamsGroup {
     /// Whether the sender of `commit` may commit offsets. `version` is that of an OffsetCommit request.
-    func validateCommit(_ commit: OffsetCommit, isTransactional: Bool, version: Int16, isPaused: Bool) -> CommitPermission {
+    func validateCommit(_ commit: OffsetCommit, isTransactional: Bool, version: Int16, isPaused: Bool)
+        -> CommitPermission
+    {
         let received = commit.epoch
         // Tools send no epoch.
         if received < 0, members.isEmpty { return .granted }
         if received < 0, commit.memberId.isEmpty, commit.instance == nil {
-            // No member of a paused group without tasks can overwrite the offset.
+            // An admin commit is safe while the group is paused and owns no tasks, because no member can overwrite it.
             if isTransactional && received == -1 || isPaused && owners.isEmpty { return .granted }
         }
         guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }
@@ -24,12 +26,14 @@ extension StreamsGroup {
     }
 
     /// Whether a commit in an older epoch is still valid for this partition.
-    func mayCommit(_ topic: String, _ partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
+    func mayCommit(_ topic: String, partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
         guard let member = members[memberId] else { return false }
-        return (readers[topic] ?? []).contains { member.assignedIn[TaskId($0, partition)].map { $0 <= received } ?? false }
+        return (subtopologiesByTopic[topic] ?? []).contains {
+            member.assignedIn[TaskId($0, partition: partition)].map { $0 <= received } ?? false
+        }
     }
 
-    /// Why a sender with this member id and epoch may not fetch offsets; nil if it may.
+    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
     func validateFetch(_ memberId: String?, epoch received: Int32) -> ErrorCode? {
         guard let memberId else { return received < 0 ? nil : .unknownMemberId }
         guard let member = members[memberId] else { return .unknownMemberId }
@@ -37,5 +41,5 @@ extension StreamsGroup {
     }
 
     /// While it has members, the group is subscribed to the topics that its tasks read.
-    func isSubscribed(to topic: String) -> Bool { !members.isEmpty && readers[topic] != nil }
+    func isSubscribed(to topic: String) -> Bool { !members.isEmpty && subtopologiesByTopic[topic] != nil }
 }

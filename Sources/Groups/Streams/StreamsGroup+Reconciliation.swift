@@ -2,9 +2,9 @@
 //
 //     stable ─ new target ─▶ unrevoked ─ it has revoked ─▶ unreleased ─ others have, too ─▶ stable
 //
-// Rule: a task is active at one member, and in one process only one member has it in any role, since they share its files. A member owns
-// a task until it has reported that it revoked it. It keeps its epoch while it revokes, since its commits for those tasks must be valid.
-// A task that stays with its member in another role is never closed: it keeps its state.
+// A task is active at one member, and in one process only one member has it in any role, since they share its files. A
+// member owns a task until it has reported that it revoked it. It keeps its epoch while it revokes, since its commits
+// for those tasks must be valid. A task that stays with its member in another role is never closed: it keeps its state.
 
 import Basics
 import Coordination
@@ -12,18 +12,25 @@ import WireProtocol
 
 extension StreamsGroup {
     /// Moves the member one step towards its target assignment. Returns whether its assigned tasks have changed.
-    mutating func reconcile(_ memberId: String, owned: Tasks?, _ context: GroupContext, _ result: inout GroupResult) -> Bool {
+    mutating func reconcile(_ memberId: String, owned: Tasks?, context: GroupContext, result: inout GroupResult) -> Bool
+    {
         guard let member = members[memberId], !member.isReconciled(to: targetEpoch) else { return false }
         if member.state == .unrevoked, StreamsGroup.mayOwn(member.revoking, reporting: owned) { return false }
         let next = nextStep(of: member, owned: owned)
         guard next != member else { return false }
-        emit(.memberCurrent(memberId, next.current), &result)
-        if next.state == .unrevoked { expectRevocation(by: next, context) } else { timers.cancel(.rebalance, memberId) }
+        emit(.memberCurrent(memberId, next.current), result: &result)
+        if next.state == .unrevoked {
+            expectRevocation(by: next, context: context)
+        } else {
+            timers.cancel(.rebalance, memberId: memberId)
+        }
         return next.assigned != member.assigned
     }
 
-    mutating func expectRevocation(by member: StreamsMember, _ context: GroupContext) {
-        timers.set(.rebalance, member.id, context.moment.now + .milliseconds(Int64(member.metadata.rebalanceTimeoutMs)))
+    mutating func expectRevocation(by member: StreamsMember, context: GroupContext) {
+        timers.set(
+            .rebalance, memberId: member.id,
+            deadline: context.moment.now + .milliseconds(Int64(member.metadata.rebalanceTimeoutMs)))
     }
 
     /// Whether a member may still have any of `tasks`. Without a report it has all of them.
@@ -35,7 +42,8 @@ extension StreamsGroup {
     private func nextStep(of member: StreamsMember, owned: Tasks?) -> StreamsMember {
         let target = targets[member.id] ?? [:]
         var next = member
-        (next.assigned, next.revoking) = ([:], [:])
+        next.assigned = [:]
+        next.revoking = [:]
         for (task, role) in member.assigned {
             let wanted = target[task]
             if wanted == nil || role == .active && wanted != .active { next.revoking[task] = role }
@@ -46,7 +54,8 @@ extension StreamsGroup {
             next.state = .unrevoked
             next.enter(member.epoch)
         } else {
-            (next.revoking, next.state) = ([:], .stable)
+            next.revoking = [:]
+            next.state = .stable
             for (task, role) in target where next.assigned[task] != role {
                 guard isFree(task, as: role, for: member) else {
                     next.state = .unreleased

@@ -5,7 +5,7 @@ package import WireProtocol
 
 package struct StreamsHeartbeatReply: Sendable {
     package var response: StreamsGroupHeartbeatResponse
-    /// Internal topics to create in the name of the client. `endTopicCreation` handles the result.
+    /// Internal topics to create on the client's behalf. `endTopicCreation` handles the result.
     package var topicsToCreate: [CreateTopicsRequest.CreatableTopic] = []
     /// Set if the connection may repeat the response.
     package var lease: HeartbeatLease?
@@ -14,15 +14,18 @@ package struct StreamsHeartbeatReply: Sendable {
 extension StreamsGroup {
     private typealias Response = StreamsGroupHeartbeatResponse
 
-    /// Returns all that a member has to know, in Kafka's order. `version` is that of its request.
+    /// Returns a member's statuses in Kafka's order. `version` is the request version.
     func statuses(
-        of member: StreamsMember, delay: StreamsStatus?, problem: StreamsStatus?, version: Int16, _ settings: StreamsGroupSettings
+        of member: StreamsMember, delay: StreamsStatus?, problem: StreamsStatus?, version: Int16,
+        settings: StreamsGroupSettings
     ) -> [StreamsStatus] {
         var stale: StreamsStatus?
         if let epoch = topology?.epoch, member.metadata.topologyEpoch < epoch {
             stale = StreamsStatus(
                 .staleTopology,
-                "The member's topology epoch \(member.metadata.topologyEpoch) is behind the group's topology epoch \(epoch).")
+                detail:
+                    "The member's topology epoch \(member.metadata.topologyEpoch) is behind the group's topology epoch \(epoch)."
+            )
         }
         var statuses = [stale, delay, problem, shutdownStatus].compactMap(\.self)
         let missing = settings.rackTags.filter { tag in !member.metadata.clientTags.contains { $0.key == tag } }
@@ -30,7 +33,8 @@ extension StreamsGroup {
             statuses.append(
                 StreamsStatus(
                     .missingClientTags,
-                    "Missing required client tags for rack-aware standby assignment: [\(missing.joined(separator: ", "))]. "
+                    detail:
+                        "Missing required client tags for rack-aware standby assignment: [\(missing.joined(separator: ", "))]. "
                         + "Configure them via 'client.tag.<tagKey>' in your Streams config."))
         }
         return statuses
@@ -40,12 +44,14 @@ extension StreamsGroup {
         shutdownRequester.map {
             StreamsStatus(
                 .shutdownApplication,
-                "Streams group member \($0) encountered a fatal error and requested a shutdown for the entire application.")
+                detail:
+                    "Streams group member \($0) encountered a fatal error and requested a shutdown for the entire application."
+            )
         }
     }
 
     func response(
-        to memberId: String, _ statuses: [StreamsStatus], sendsTasks: Bool, _ settings: StreamsGroupSettings
+        to memberId: String, statuses: [StreamsStatus], sendsTasks: Bool, settings: StreamsGroupSettings
     ) -> StreamsGroupHeartbeatResponse {
         var response = Response()
         response.memberId = memberId
@@ -54,10 +60,14 @@ extension StreamsGroup {
         response.taskOffsetIntervalMs = Int32(clamping: settings.taskOffsetInterval.wholeMilliseconds)
         response.acceptableRecoveryLag = settings.acceptableRecoveryLag
         response.status = statuses.map { status in
-            .init { ($0.statusCode, $0.statusDetail) = (status.code.rawValue, status.detail) }
+            .init {
+                $0.statusCode = status.code.rawValue
+                $0.statusDetail = status.detail
+            }
         }
         if sendsTasks, let tasks = members[memberId]?.assigned {
-            (response.activeTasks, response.standbyTasks) = (tasks.listed(.active), tasks.listed(.standby))
+            response.activeTasks = tasks.listed(.active)
+            response.standbyTasks = tasks.listed(.standby)
             response.warmupTasks = tasks.listed(.warmup)
         }
         response.endpointInformationEpoch = endpointEpoch
@@ -73,7 +83,12 @@ extension StreamsGroup {
                 (topics[entry.subtopologyId] ?? []).compactMap { topic in
                     // A subtopology has as many tasks as its largest topic has partitions.
                     let existing = entry.partitions.filter { Int($0) < configured?.partitions[topic] ?? 0 }
-                    return existing.isEmpty ? nil : Response.TopicPartition { ($0.topic, $0.partitions) = (topic, existing) }
+                    return existing.isEmpty
+                        ? nil
+                        : Response.TopicPartition {
+                            $0.topic = topic
+                            $0.partitions = existing
+                        }
                 }
             }
         }

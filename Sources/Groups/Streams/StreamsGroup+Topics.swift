@@ -1,7 +1,7 @@
-// The topics of a streams group: their changes, and the creation of the internal ones.
+// Topic changes and internal topic creation for streams groups.
 //
-// Rule: the heartbeat of a member asks for missing topics, in the name and with the rights of its client. The response does not wait for
-// them. While they are missing, the group tries again after two heartbeat intervals, and tells members why the last attempt has failed.
+// A member's heartbeat triggers the creation of missing topics, with that client's permissions. The response does not
+// wait for it. The group retries every two heartbeat intervals and tells members why the last attempt failed.
 
 import Access
 import Basics
@@ -11,12 +11,12 @@ import WireProtocol
 
 /// The attempts to create internal topics.
 struct InternalTopicCreation: Sendable {
-    /// The controller creates no more partitions for one request.
-    static let partitionsMax = 10_000
+    /// The controller's partition limit per CreateTopics request.
+    static let maxPartitions = 10_000
 
     /// No attempt begins before this time.
     var nextAttempt: Instant?
-    /// Why the last attempt has failed, as the end of the status.
+    /// Why the last attempt failed. Appended to the status detail.
     var failure = ""
 }
 
@@ -29,24 +29,29 @@ extension StreamsGroup {
     }
 
     /// Keeps the result of a check of the topics.
-    mutating func recordTopics(_ checked: ConfiguredTopology, _ context: GroupContext) {
+    mutating func recordTopics(_ checked: ConfiguredTopology, context: GroupContext) {
         if checked.problem != configured?.problem {
             creation = InternalTopicCreation()
-            if let problem = checked.problem { history.record(.notReady, problem.detail, context.moment) }
+            if let problem = checked.problem {
+                history.record(.notReady, reason: problem.detail, moment: context.moment)
+            }
         }
         notReadySince = checked.problem == nil ? nil : notReadySince ?? context.moment.now
-        (configured, hasNewTopics) = (checked, false)
+        configured = checked
+        hasNewTopics = false
     }
 
     /// Returns the status that says why the group is not ready, and the topics that this client shall create now.
     mutating func topicProblem(
-        for client: GroupClient, _ context: GroupContext
+        for client: GroupClient, context: GroupContext
     ) -> (StreamsStatus?, [CreateTopicsRequest.CreatableTopic]) {
         guard var status = configured?.problem, let missing = configured?.missingTopics, !missing.isEmpty else {
             return (configured?.problem, [])
         }
-        func may(_ resource: Resource) -> Bool { client.subject?.may(.create, resource, by: context.image.accessRules) ?? true }
-        let denied = may(.cluster) ? [] : missing.map(\.name).filter { !may(Resource(.topic, $0)) }
+        func may(_ resource: Resource) -> Bool {
+            client.subject?.may(.create, resource: resource, by: context.image.accessRules) ?? true
+        }
+        let denied = may(.cluster) ? [] : missing.map(\.name).filter { !may(Resource(.topic, name: $0)) }
         var topics: [CreateTopicsRequest.CreatableTopic] = []
         if !denied.isEmpty {
             creation.failure = "; Unauthorized to CREATE on topics \(denied.summary)."
@@ -54,7 +59,8 @@ extension StreamsGroup {
             if creation.nextAttempt == nil { creation.failure = "" }
             creation.nextAttempt = context.moment.now + context.settings.streams.heartbeatInterval * 2
             var count = 0
-            for topic in missing where topics.isEmpty || count + Int(topic.partitions) <= InternalTopicCreation.partitionsMax {
+            for topic in missing
+            where topics.isEmpty || count + Int(topic.partitions) <= InternalTopicCreation.maxPartitions {
                 count += Int(topic.partitions)
                 topics.append(topic.creatable)
             }
@@ -74,9 +80,15 @@ extension StreamsGroup {
 extension Topology.TopicInfo {
     fileprivate var creatable: CreateTopicsRequest.CreatableTopic {
         CreateTopicsRequest.CreatableTopic {
-            ($0.name, $0.numPartitions) = (name, partitions)
+            $0.name = name
+            $0.numPartitions = partitions
             $0.replicationFactor = replicationFactor == 0 ? -1 : replicationFactor
-            $0.configs = topicConfigs.map { entry in .init { ($0.name, $0.value) = (entry.key, entry.value) } }
+            $0.configs = topicConfigs.map { entry in
+                .init {
+                    $0.name = entry.key
+                    $0.value = entry.value
+                }
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ package struct StreamsGroupSettings: Hashable, Sendable {
 
     package var sessionTimeout: Duration = .seconds(45)
     package var heartbeatInterval: Duration = .seconds(5)
-    /// The least time between two target assignments of a group.
+    /// The minimum time between two target assignments of a group.
     package var assignmentInterval: Duration = .seconds(1)
     /// How long the first member of an empty group waits for others.
     package var initialRebalanceDelay: Duration = .seconds(3)
@@ -20,16 +20,16 @@ package struct StreamsGroupSettings: Hashable, Sendable {
     package var standbyCount = 0
     /// The client tags that members should have.
     package var rackTags: [String] = []
-    package var sizeMax = Int(Int32.max)
+    package var maxSize = Int(Int32.max)
 
-    /// What a group may set, by its keys without `streams.`.
+    /// The allowed ranges of group overrides, by setting name without the `streams.` prefix.
     private var limits: [String: ClosedRange<Int>] = [:]
 
     package init() {}
 
     init(_ node: NodeConfiguration) {
         read { node["group.streams." + $0] }
-        sizeMax = node.int("group.streams.max.size")
+        maxSize = node.int("group.streams.max.size")
         for name in ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"] {
             let least = node.int("group.streams.min." + name)
             limits[name] = least...max(least, node.int("group.streams.max." + name))
@@ -49,7 +49,7 @@ package struct StreamsGroupSettings: Hashable, Sendable {
     private mutating func read(_ text: (String) -> String?) {
         let limits = limits
         func number(_ name: String) -> Int? {
-            text(name).flatMap(wholeNumber).map { value in
+            text(name).flatMap(parseInteger).map { value in
                 limits[name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value
             }
         }

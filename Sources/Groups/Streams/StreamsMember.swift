@@ -1,7 +1,8 @@
-// A member of a streams group: what it has said of itself (one record), and its current assignment (another record).
+// A member of a streams group: its metadata (one record) and its current assignment (another record).
 //
-// Rule: each active task has the epoch in which it was assigned to the member. Tasks that the member has still to revoke are in
-// `revoking`; they are free for others when they are in neither list. An active task that becomes a standby is in both.
+// Each active task stores the epoch in which it was assigned. Tasks pending revocation are in `revoking`; other members
+// can take a task once it is in neither `assigned` nor `revoking`. An active task that is becoming a standby is in
+// both.
 
 package import WireProtocol
 
@@ -14,12 +15,15 @@ package struct StreamsMember: Sendable, Equatable {
         case unrevoked = 2
         /// The member waits for tasks that others have not revoked yet.
         case unreleased = 3
-        /// A state of a later version.
+        /// A state written by a newer release.
         case unknown = 127
     }
 
     package var id: String
-    package var metadata = StreamsGroupMemberMetadataValue { ($0.instanceId, $0.rackId) = (nil, nil) }
+    package var metadata = StreamsGroupMemberMetadataValue {
+        $0.instanceId = nil
+        $0.rackId = nil
+    }
     package var epoch: Int32 = 0
     package var previousEpoch: Int32 = 0
     package var state = State.stable
@@ -40,23 +44,35 @@ package struct StreamsMember: Sendable, Equatable {
     var ownedTasks: Set<TaskId> { Set(assigned.keys).union(revoking.keys) }
 
     /// Sets the epoch, and keeps the previous one.
-    mutating func enter(_ epoch: Int32) { (previousEpoch, self.epoch) = (self.epoch, epoch) }
+    mutating func enter(_ epoch: Int32) {
+        previousEpoch = self.epoch
+        self.epoch = epoch
+    }
 
     /// Applies the fields of a heartbeat; a missing field has not changed.
-    mutating func update(by request: StreamsGroupHeartbeatRequest, _ client: GroupClient) {
+    mutating func update(by request: StreamsGroupHeartbeatRequest, client: GroupClient) {
         metadata.instanceId = request.instanceId ?? metadata.instanceId
         metadata.rackId = request.rackId ?? metadata.rackId
-        (metadata.clientId, metadata.clientHost) = (client.id, client.host)
+        metadata.clientId = client.id
+        metadata.clientHost = client.host
         if request.rebalanceTimeoutMs != -1 { metadata.rebalanceTimeoutMs = request.rebalanceTimeoutMs }
         metadata.topologyEpoch = request.topology?.epoch ?? metadata.topologyEpoch
         metadata.processId = request.processId ?? metadata.processId
-        // A member that joins says all of itself.
+        // A join request is complete, so a missing endpoint clears the old one.
         if request.userEndpoint != nil || request.memberEpoch == ConsumerGroupMember.joining {
-            metadata.userEndpoint = request.userEndpoint.map { sent in .init { ($0.host, $0.port) = (sent.host, sent.port) } }
+            metadata.userEndpoint = request.userEndpoint.map { sent in
+                .init {
+                    $0.host = sent.host
+                    $0.port = sent.port
+                }
+            }
         }
         if let tags = request.clientTags {
             metadata.clientTags = tags.sorted { $0.key < $1.key }.map { sent in
-                .init { ($0.key, $0.value) = (sent.key, sent.value) }
+                .init {
+                    $0.key = sent.key
+                    $0.value = sent.value
+                }
             }
         }
     }
@@ -66,7 +82,8 @@ package struct StreamsMember: Sendable, Equatable {
     private typealias Listed = StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
     mutating func apply(_ value: StreamsGroupCurrentMemberAssignmentValue) {
-        (epoch, previousEpoch) = (value.memberEpoch, value.previousMemberEpoch)
+        epoch = value.memberEpoch
+        previousEpoch = value.previousMemberEpoch
         state = State(rawValue: value.state) ?? .unknown
         assigned = Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: value.warmupTasks)
         revoking = Tasks(
@@ -74,17 +91,20 @@ package struct StreamsMember: Sendable, Equatable {
             warmup: value.warmupTasksPendingRevocation)
         assignedIn = [:]
         for entry in value.activeTasks + value.activeTasksPendingRevocation {
-            // Records of Kafka 4.1 have no epochs of tasks; then the member epoch counts for all.
+            // Kafka 4.1 records have no per-task epochs, so the member epoch is used.
             let epochs = entry.assignmentEpochs ?? []
             for (index, partition) in entry.partitions.enumerated() {
-                assignedIn[TaskId(entry.subtopologyId, partition)] = index < epochs.count ? epochs[index] : max(epoch, 0)
+                assignedIn[TaskId(entry.subtopologyId, partition: partition)] =
+                    index < epochs.count ? epochs[index] : max(epoch, 0)
             }
         }
     }
 
     var current: StreamsGroupCurrentMemberAssignmentValue {
         StreamsGroupCurrentMemberAssignmentValue {
-            ($0.memberEpoch, $0.previousMemberEpoch, $0.state) = (epoch, previousEpoch, state.rawValue)
+            $0.memberEpoch = epoch
+            $0.previousMemberEpoch = previousEpoch
+            $0.state = state.rawValue
             $0.activeTasks = withEpochs(assigned.listed(.active))
             $0.standbyTasks = assigned.listed(.standby)
             $0.warmupTasks = assigned.listed(.warmup)
@@ -97,7 +117,9 @@ package struct StreamsMember: Sendable, Equatable {
     private func withEpochs(_ list: [Listed]) -> [Listed] {
         list.map { entry in
             var listed = entry
-            listed.assignmentEpochs = entry.partitions.map { assignedIn[TaskId(entry.subtopologyId, $0)] ?? 0 }
+            listed.assignmentEpochs = entry.partitions.map {
+                assignedIn[TaskId(entry.subtopologyId, partition: $0)] ?? 0
+            }
             return listed
         }
     }

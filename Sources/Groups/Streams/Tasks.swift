@@ -1,5 +1,5 @@
-// The tasks of a streams group, and their forms in requests, responses and records. A task processes one partition of each topic that
-// its subtopology reads.
+// The tasks of a streams group, and their forms in requests, responses and records. A task processes one partition of
+// each topic that its subtopology reads.
 
 package import WireProtocol
 
@@ -7,7 +7,10 @@ package struct TaskId: Hashable, Comparable, Sendable {
     package var subtopology: String
     package var partition: Int32
 
-    package init(_ subtopology: String, _ partition: Int32) { (self.subtopology, self.partition) = (subtopology, partition) }
+    package init(_ subtopology: String, partition: Int32) {
+        self.subtopology = subtopology
+        self.partition = partition
+    }
 
     package static func < (left: TaskId, right: TaskId) -> Bool {
         (left.subtopology, left.partition) < (right.subtopology, right.partition)
@@ -20,7 +23,8 @@ package enum TaskRole: String, CaseIterable, Sendable {
     case active
     /// It keeps a copy of the state.
     case standby
-    /// It restores the state in order to get the task. No assignor makes these yet, but records and requests may have them.
+    /// It restores the state in order to get the task. No assignor makes these yet, but records and requests may have
+    /// them.
     case warmup
 }
 
@@ -40,12 +44,12 @@ extension StreamsGroupTargetAssignmentMemberValue.TaskIds: ListedTasks {}
 extension StreamsGroupCurrentMemberAssignmentValue.TaskIds: ListedTasks {}
 
 extension Tasks {
-    /// Of a task in several lists, the first role counts.
+    /// If a task is in several lists, active takes precedence over standby, and standby over warmup.
     package init<Listed: ListedTasks>(active: [Listed], standby: [Listed], warmup: [Listed]) {
         self = [:]
         for (role, list) in [(TaskRole.warmup, warmup), (.standby, standby), (.active, active)] {
             for entry in list {
-                for partition in entry.partitions { self[TaskId(entry.subtopologyId, partition)] = role }
+                for partition in entry.partitions { self[TaskId(entry.subtopologyId, partition: partition)] = role }
             }
         }
     }
@@ -54,7 +58,9 @@ extension Tasks {
     package func listed<Listed: ListedTasks>(_ role: TaskRole) -> [Listed] {
         var list: [Listed] = []
         for task in filter({ $0.value == role }).keys.sorted() {
-            if list.last?.subtopologyId != task.subtopology { list.append(Listed { $0.subtopologyId = task.subtopology }) }
+            if list.last?.subtopologyId != task.subtopology {
+                list.append(Listed { $0.subtopologyId = task.subtopology })
+            }
             list[list.count - 1].partitions.append(task.partition)
         }
         return list

@@ -1,22 +1,23 @@
-// Which part of which log is compacted next, and how its segments are grouped. Plain values; the rules are those of Kafka:
+// Which part of which log is compacted next, and how its segments are grouped. Plain values; the rules are those of
+// Kafka:
 //
 //     log:   | compacted      | dirty, cleanable              | not cleanable: too new, unstable, active    |
 //            start            first dirty                      end of the cleanable range
 //
-// The log with the greatest share of dirty bytes is compacted first, if the share is above `min.cleanable.dirty.ratio`, or if its oldest
-// dirty record is older than `max.compaction.lag.ms`.
+// The log with the greatest share of dirty bytes is compacted first, if the share is above `min.cleanable.dirty.ratio`,
+// or if its oldest dirty record is older than `max.compaction.lag.ms`.
 
 package import Basics
 
 /// The properties of a segment by which compaction decides.
-package struct CompactionFacts: Hashable, Sendable {
-    package var segment: SegmentFacts
+package struct CompactionSegmentInfo: Hashable, Sendable {
+    package var segment: SegmentInfo
     /// Timestamp of the first batch; nil unless `max.compaction.lag.ms` is set.
     package var firstTimestamp: Timestamp?
     package var offsetIndexBytes = 0
     package var timeIndexBytes = 0
 
-    package init(_ segment: SegmentFacts) { self.segment = segment }
+    package init(_ segment: SegmentInfo) { self.segment = segment }
 }
 
 /// The part of a log that may be compacted now.
@@ -41,10 +42,10 @@ package struct CleanableRange: Hashable, Sendable {
         return total == 0 ? 0 : Double(dirtyBytes) / Double(total)
     }
 
-    /// The cleanable range of a log. `cleaned` is the end of the last compaction, nil if there was none. All records below `stable` are
-    /// committed and synced, and their transactions have ended.
+    /// The cleanable range of a log. `cleaned` is the end of the last compaction, nil if there was none. All records
+    /// below `stable` are committed and synced, and their transactions have ended.
     package init(
-        _ segments: [CompactionFacts], _ configuration: LogConfiguration, startOffset: Offset, cleaned: Offset?,
+        _ segments: [CompactionSegmentInfo], configuration: LogConfiguration, startOffset: Offset, cleaned: Offset?,
         stable: Offset, now: Timestamp
     ) {
         let logEnd = segments.last?.segment.end ?? startOffset
@@ -54,8 +55,8 @@ package struct CleanableRange: Hashable, Sendable {
         let youngest = now.milliseconds - configuration.compactionLagMilliseconds
         let overdue = now.milliseconds.subtractingReportingOverflow(configuration.compactionLagMaxMilliseconds)
         end = segments.first?.segment.base ?? startOffset
-        for facts in segments {
-            let segment = facts.segment
+        for metadata in segments {
+            let segment = metadata.segment
             guard !segment.isActive, segment.end <= stable else { break }
             let isDirty = segment.end > firstDirty
             if isDirty, configuration.compactionLagMilliseconds > 0,
@@ -65,7 +66,7 @@ package struct CleanableRange: Hashable, Sendable {
             }
             end = segment.end
             if isDirty { dirtyBytes += segment.size } else { cleanBytes += segment.size }
-            if isDirty, !overdue.overflow, let first = facts.firstTimestamp, first.milliseconds > 0 {
+            if isDirty, !overdue.overflow, let first = metadata.firstTimestamp, first.milliseconds > 0 {
                 isOverdue = isOverdue || first.milliseconds < overdue.partialValue
             }
         }
@@ -84,25 +85,25 @@ package struct CleanableRange: Hashable, Sendable {
 
 /// Which segments are merged into one.
 package enum CompactionGroups {
-    /// Groups adjacent segments that fit into one segment even if compaction removes nothing: .log file, indexes and relative offsets. A
-    /// segment that is too large is a group of its own.
-    package static func of(_ segments: [CompactionFacts], _ configuration: LogConfiguration) -> [Range<Int>] {
+    /// Groups adjacent segments that fit into one segment even if compaction removes nothing: .log file, indexes and
+    /// relative offsets. A segment that is too large is a group of its own.
+    package static func of(_ segments: [CompactionSegmentInfo], configuration: LogConfiguration) -> [Range<Int>] {
         var groups: [Range<Int>] = []
         var start = 0
         var sum = (bytes: 0, offsets: 0, times: 0)
-        for (index, facts) in segments.enumerated() {
+        for (index, metadata) in segments.enumerated() {
             let grown = (
-                bytes: sum.bytes + facts.segment.size, offsets: sum.offsets + facts.offsetIndexBytes,
-                times: sum.times + facts.timeIndexBytes
+                bytes: sum.bytes + metadata.segment.size, offsets: sum.offsets + metadata.offsetIndexBytes,
+                times: sum.times + metadata.timeIndexBytes
             )
             let fits =
                 grown.bytes <= configuration.segmentBytes && grown.offsets <= configuration.segmentIndexBytes
                 && grown.times <= configuration.segmentIndexBytes
-                && facts.segment.end - segments[start].segment.base - 1 <= Int64(Int32.max)
+                && metadata.segment.end - segments[start].segment.base - 1 <= Int64(Int32.max)
             if index > start, !fits {
                 groups.append(start..<index)
                 start = index
-                sum = (facts.segment.size, facts.offsetIndexBytes, facts.timeIndexBytes)
+                sum = (metadata.segment.size, metadata.offsetIndexBytes, metadata.timeIndexBytes)
             } else {
                 sum = grown
             }

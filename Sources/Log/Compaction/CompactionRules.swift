@@ -1,12 +1,16 @@
 // Which batches and records compaction keeps. Plain functions; the rules are those of Kafka:
 //
-//   - Of each key the record with the greatest offset is kept. This holds for the part of the log whose keys are in the table; later
+//   - Of each key the record with the greatest offset is kept. This holds for the part of the log whose keys are in the
+//     table; later
 //     records are kept. Records without a key are removed.
-//   - A tombstone (a record without a value) is kept until the delete horizon of its batch. The first compaction that reads it sets the
+//   - A tombstone (a record without a value) is kept until the delete horizon of its batch. The first compaction that
+//     reads it sets the
 //     horizon to now plus `delete.retention.ms` (KIP-534).
-//   - Records of aborted transactions are removed. A transaction marker is kept as long as a batch of its transaction; then it gets a
+//   - Records of aborted transactions are removed. A transaction marker is kept as long as a batch of its transaction;
+//     then it gets a
 //     delete horizon, too.
-//   - The last batch of each known producer is kept, possibly without records, for its epoch and sequence number. So is the last batch of
+//   - The last batch of each known producer is kept, possibly without records, for its epoch and sequence number. So is
+//     the last batch of
 //     the compacted range, for its offset.
 
 package import Basics
@@ -17,8 +21,8 @@ package import Records
 package enum BatchRetention: Hashable, Sendable {
     /// All records are removed. The header is kept if `keepsHeader`.
     case delete(keepsHeader: Bool)
-    /// Each record is decided for itself. If none is kept, the header is if `keepsHeader`. `needsHorizon` is set for a transaction marker
-    /// that is removed later.
+    /// Each record is decided for itself. If none is kept, the header is if `keepsHeader`. `needsHorizon` is set for a
+    /// transaction marker that is removed later.
     case filter(keepsHeader: Bool, needsHorizon: Bool)
 }
 
@@ -79,7 +83,7 @@ package struct CompactionRules: Sendable {
 
     /// Whether a record of `batch` is kept. `keys` has the keys of all records up to `lastMapped`.
     package func retains(
-        offset: Offset, key: ByteSlice?, hasValue: Bool, in batch: BatchHeader, _ keys: borrowing KeyOffsets,
+        offset: Offset, key: ByteSlice?, hasValue: Bool, in batch: BatchHeader, keys: borrowing KeyOffsets,
         lastMapped: Offset
     ) -> Bool {
         if batch.isControl || offset > lastMapped { return true }

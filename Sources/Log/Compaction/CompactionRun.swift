@@ -17,7 +17,7 @@ package final class CompactionRun: Sendable {
     /// About the number of bytes that one step reads.
     package static let stepBytes = 4 << 20
     /// The greatest decompressed size of one batch: far more than a producer may send.
-    static let expansionMax = 1 << 30
+    static let maxExpansion = 1 << 30
 
     /// The result of a step.
     package struct Step: Sendable {
@@ -44,7 +44,7 @@ package final class CompactionRun: Sendable {
     struct State {
         let configuration: LogConfiguration
         let segments: [Segment]
-        let facts: [CompactionFacts]
+        let metadata: [CompactionSegmentInfo]
         let firstDirty: Offset
         var keys: KeyOffsets
         var rules: CompactionRules
@@ -80,24 +80,24 @@ package final class CompactionRun: Sendable {
         }
     }
 
-    /// Begins a compaction of `range`. Its end must not be above the recovery point in the checkpoint: compaction leaves gaps, and recovery
-    /// takes a gap above the recovery point for lost records.
-    package init(_ log: PartitionLog, _ range: CleanableRange, _ table: Table, now: Timestamp) throws(StorageError) {
+    /// Begins a compaction of `range`. Its end must not be above the recovery point in the checkpoint: compaction
+    /// leaves gaps, and recovery takes a gap above the recovery point for lost records.
+    package init(_ log: PartitionLog, range: CleanableRange, table: Table, now: Timestamp) throws(StorageError) {
         self.log = log
         moveCount = log.compaction.moveCount
         let view = log.view
         let configuration = log.configuration
         let count = view.segments.indices.dropLast().prefix { view.segments[$0 + 1].base <= range.end }.count
-        let facts = try log.compactionFacts(view, withIndexes: true)
+        let metadata = try log.compactionInfo(view, withIndexes: true)
         let keys = KeyOffsets(
-            bytes: table.bytes, loadFactor: table.loadFactor, keysMax: Int(max(0, range.end - range.firstDirty)),
+            bytes: table.bytes, loadFactor: table.loadFactor, maxKeys: Int(max(0, range.end - range.firstDirty)),
             seed: table.seed)
         let first = view.segments[..<count].lastIndex { $0.base <= range.firstDirty } ?? 0
         let filter = AbortedBatchFilter(try log.abortedTransactions(in: view.segments[0].base..<range.end))
         state = Mutex(
             State(
                 configuration: configuration, segments: Array(view.segments[..<count]),
-                facts: Array(facts[..<count]), firstDirty: range.firstDirty, keys: keys,
+                metadata: Array(metadata[..<count]), firstDirty: range.firstDirty, keys: keys,
                 rules: CompactionRules(
                     now: now, deleteRetentionMilliseconds: configuration.deleteRetentionMilliseconds,
                     end: range.end, lastBatches: log.lastBatches()),
@@ -114,9 +114,9 @@ package final class CompactionRun: Sendable {
             while step.bytes < CompactionRun.stepBytes, step.cleaned == nil {
                 switch state.phase {
                 case .mapping(let index, let scanner):
-                    try state.map(index, scanner, &step, log)
+                    try state.map(index, open: scanner, step: &step, log: log)
                 case .cleaning(let group, let index, let scanner, let cleaned):
-                    try state.clean(group, index, scanner, cleaned, &step, log)
+                    try state.clean(group, index: index, open: scanner, written: cleaned, step: &step, log: log)
                 case .done:
                     step.cleaned = state.lastMapped + 1
                 case .aborted:
@@ -131,7 +131,9 @@ package final class CompactionRun: Sendable {
     /// Waits for the running step, and removes the unfinished copy.
     package func abort() {
         state.withLock { state in
-            if case .cleaning(_, _, _, let cleaned?) = state.phase { _ = try? log.withMaintenanceLock { cleaned.discard() } }
+            if case .cleaning(_, _, _, let cleaned?) = state.phase {
+                _ = try? log.withMaintenanceLock { cleaned.discard() }
+            }
             state.phase = .aborted
         }
     }
@@ -140,14 +142,15 @@ package final class CompactionRun: Sendable {
 extension CompactionRun.State {
     private func scanner(_ index: Int, from position: Int) throws(StorageError) -> SegmentScanner {
         SegmentScanner(
-            try segments[index].file(), from: position, offset: segments[index].base, fileSize: segments[index].sealedSize)
+            try segments[index].file(), from: position, offset: segments[index].base,
+            fileSize: segments[index].sealedSize)
     }
 
     /// Returns the next batch; nil at the end of the segment. Throws at a damaged batch.
-    private func next(_ scanner: inout SegmentScanner, _ index: Int) throws(StorageError) -> RecordBatch? {
+    private func next(_ scanner: inout SegmentScanner, index: Int) throws(StorageError) -> RecordBatch? {
         if let batch = try scanner.next() {
             // The checksum does not cover offsets.
-            guard batch.header.lastOffset < facts[index].segment.end else {
+            guard batch.header.lastOffset < metadata[index].segment.end else {
                 throw .corrupt(
                     path: segments[index].path(.log), position: scanner.position - batch.bytes.count,
                     reason: "offset \(batch.header.lastOffset) belongs to a later segment")
@@ -159,7 +162,7 @@ extension CompactionRun.State {
     }
 
     private func reading<Result>(
-        _ index: Int, _ position: Int, _ body: () throws(RecordError) -> Result
+        _ index: Int, position: Int, body: () throws(RecordError) -> Result
     ) throws(StorageError) -> Result {
         do {
             return try body()
@@ -171,7 +174,7 @@ extension CompactionRun.State {
     // MARK: Mapping
 
     mutating func map(
-        _ index: Int, _ open: SegmentScanner?, _ step: inout CompactionRun.Step, _ log: PartitionLog
+        _ index: Int, open: SegmentScanner?, step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         guard index < segments.count else { return beginCleaning() }
         var scanner =
@@ -179,16 +182,17 @@ extension CompactionRun.State {
         // Drops the copy in the phase, so that the scanner is changed in place.
         phase = .mapping(segment: index, nil)
         while step.bytes < CompactionRun.stepBytes {
-            guard let batch = try next(&scanner, index) else {
-                lastMapped = max(lastMapped, facts[index].segment.end + -1)
+            guard let batch = try next(&scanner, index: index) else {
+                lastMapped = max(lastMapped, metadata[index].segment.end + -1)
                 phase = .mapping(segment: index + 1, nil)
                 return
             }
             step.bytes += batch.bytes.count
-            guard try addKeys(of: batch, index, scanner.position - batch.bytes.count) else {
+            guard try addKeys(of: batch, index: index, position: scanner.position - batch.bytes.count) else {
                 guard lastMapped >= firstDirty else {
                     throw .malformed(
-                        path: log.directory, reason: "a batch has more keys than log.cleaner.dedupe.buffer.size allows; raise it")
+                        path: log.directory,
+                        reason: "a batch has more keys than log.cleaner.dedupe.buffer.size allows; raise it")
                 }
                 return beginCleaning()
             }
@@ -198,35 +202,38 @@ extension CompactionRun.State {
 
     /// Adds the keys of `batch` to the table. Returns false if it is full.
     private mutating func addKeys(
-        of batch: RecordBatch, _ index: Int, _ position: Int
+        of batch: RecordBatch, index: Int, position: Int
     ) throws(StorageError) -> Bool {
         let isAborted = mappingFilter.discards(batch)
         guard batch.header.lastOffset >= firstDirty else { return true }
-        var hasRoom = true
+        var hasCapacity = true
         if !batch.header.isControl, !isAborted {
-            var reader = try reading(index, position) { () throws(RecordError) in
+            var reader = try reading(index, position: position) { () throws(RecordError) in
                 try RecordReader(batch, expansionLimit: .max)
             }
-            while hasRoom, let record = try reading(index, position, { () throws(RecordError) in try reader.next() }) {
+            while hasCapacity,
+                let record = try reading(
+                    index, position: position, body: { () throws(RecordError) in try reader.next() })
+            {
                 guard let key = record.key, record.offset >= firstDirty else { continue }
-                hasRoom = keys.record(key, at: record.offset)
+                hasCapacity = keys.record(key, at: record.offset)
             }
         }
-        if hasRoom { lastMapped = batch.header.lastOffset }
-        return hasRoom
+        if hasCapacity { lastMapped = batch.header.lastOffset }
+        return hasCapacity
     }
 
     private mutating func beginCleaning() {
         let count = segments.firstIndex { $0.base > lastMapped } ?? segments.count
-        groups = CompactionGroups.of(Array(facts[..<count]), configuration)
+        groups = CompactionGroups.of(Array(metadata[..<count]), configuration: configuration)
         phase = .cleaning(group: 0, segment: 0, nil, nil)
     }
 
     // MARK: Cleaning
 
     mutating func clean(
-        _ group: Int, _ index: Int, _ open: SegmentScanner?, _ written: CleanedSegment?,
-        _ step: inout CompactionRun.Step, _ log: PartitionLog
+        _ group: Int, index: Int, open: SegmentScanner?, written: CleanedSegment?,
+        step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         guard group < groups.count else {
             phase = .done
@@ -238,37 +245,41 @@ extension CompactionRun.State {
         } else {
             groupFilter = cleaningFilter
             cleaned = try log.withMaintenanceLock { () throws(StorageError) in
-                try CleanedSegment(at: segments[index].base, in: log.directory, log.fileSystem, configuration)
+                try CleanedSegment(
+                    at: segments[index].base, in: log.directory, fileSystem: log.fileSystem,
+                    configuration: configuration)
             }
         }
         var scanner = if let open { open } else { try scanner(index, from: 0) }
         phase = .cleaning(group: group, segment: index, scanner, cleaned)
         while step.bytes < CompactionRun.stepBytes {
-            guard let batch = try next(&scanner, index) else {
+            guard let batch = try next(&scanner, index: index) else {
                 if index + 1 < groups[group].upperBound {
                     phase = .cleaning(group: group, segment: index + 1, nil, cleaned)
                 } else {
-                    try finish(group, &cleaned, &step, log)
+                    try finish(group, cleaned: &cleaned, step: &step, log: log)
                     phase = .cleaning(group: group + 1, segment: index + 1, nil, nil)
                 }
                 return
             }
             step.bytes += batch.bytes.count
             let position = scanner.position - batch.bytes.count
-            guard let kept = try reading(index, position, { () throws(RecordError) in try filter(batch) }) else {
+            guard
+                let kept = try reading(index, position: position, body: { () throws(RecordError) in try filter(batch) })
+            else {
                 cleaned.isChanged = true
                 continue
             }
             cleaned.isChanged = cleaned.isChanged || kept.isChanged
             step.bytes += kept.batch.bytes.count
             try cleaned.append(kept.batch)
-            if cleaned.isOverfull, groups[group].count > 1 { return try split(group, cleaned, log) }
+            if cleaned.isOverfull, groups[group].count > 1 { return try split(group, cleaned: cleaned, log: log) }
         }
         phase = .cleaning(group: group, segment: index, scanner, cleaned)
     }
 
     /// Splits a group, since its segments do not fit into one after compaction: each becomes a group of its own.
-    private mutating func split(_ group: Int, _ cleaned: CleanedSegment, _ log: PartitionLog) throws(StorageError) {
+    private mutating func split(_ group: Int, cleaned: CleanedSegment, log: PartitionLog) throws(StorageError) {
         try log.withMaintenanceLock { cleaned.discard() }
         let segments = groups[group]
         groups.replaceSubrange(group...group, with: segments.map { $0..<$0 + 1 })
@@ -290,14 +301,14 @@ extension CompactionRun.State {
             keepsHeader = keeps
             let selection = try batch.select { offset, key, hasValue in
                 rules.retains(
-                    offset: offset, key: key, hasValue: hasValue, in: header, keys, lastMapped: lastMapped)
+                    offset: offset, key: key, hasValue: hasValue, in: header, keys: keys, lastMapped: lastMapped)
             }
             guard !selection.isEmpty else { break }
             let isMissing = (selection.hasTombstone && !header.isControl && !header.hasDeleteHorizon) || needsHorizon
             guard isMissing || !selection.isWhole else { return (batch, false) }
             let bytes = try batch.encoded(
                 keeping: selection, deleteHorizon: isMissing ? rules.newHorizon : nil,
-                expansionLimit: CompactionRun.expansionMax)
+                expansionLimit: CompactionRun.maxExpansion)
             return RecordBatch(bytes).map { ($0, true) }
         }
         guard keepsHeader else { return nil }
@@ -307,7 +318,7 @@ extension CompactionRun.State {
 
     /// Replaces the segments of a finished group by the copy. Discards the copy if it is unchanged or too large.
     private mutating func finish(
-        _ group: Int, _ cleaned: inout CleanedSegment, _ step: inout CompactionRun.Step, _ log: PartitionLog
+        _ group: Int, cleaned: inout CleanedSegment, step: inout CompactionRun.Step, log: PartitionLog
     ) throws(StorageError) {
         let old = Array(segments[groups[group]])
         let before = old.reduce(0) { $0 + $1.sealedSize }

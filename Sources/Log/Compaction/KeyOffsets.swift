@@ -1,5 +1,5 @@
-// The last offset of each key in the dirty part of a log: a hash table of fixed size with open addressing. So the memory of compaction does
-// not depend on the number of keys.
+// The last offset of each key in the dirty part of a log: a hash table of fixed size with open addressing. So the
+// memory of compaction does not depend on the number of keys.
 //
 //     slot:  hash of the key, 128 bits | offset + 1, 0 while the slot is empty      24 bytes
 //
@@ -20,11 +20,12 @@ package struct KeyOffsets: Sendable {
     package let capacity: Int
     package private(set) var count = 0
 
-    /// Creates a table of at most `bytes`, for at most `keysMax` keys. `loadFactor` is its greatest load, `seed` the secret of the hash.
-    package init(bytes: Int, loadFactor: Double, keysMax: Int, seed: (UInt64, UInt64)) {
+    /// Creates a table of at most `bytes`, for at most `maxKeys` keys. `loadFactor` is its greatest load, `seed` the
+    /// secret of the hash.
+    package init(bytes: Int, loadFactor: Double, maxKeys: Int, seed: (UInt64, UInt64)) {
         hash = SipHash(key: seed)
         let load = min(max(loadFactor, 0.01), 0.95)
-        let needed = Double(keysMax) / load + 2
+        let needed = Double(maxKeys) / load + 2
         let slots = max(2, min(bytes / KeyOffsets.slotSize, needed < 1e15 ? Int(needed) : .max))
         capacity = max(1, Int(Double(slots) * load))
         slotCount = UInt64(slots)
@@ -42,7 +43,8 @@ package struct KeyOffsets: Sendable {
         return slot
     }
 
-    /// Records `offset` for `key`. Offsets must rise from call to call. Returns false if the key is new and the table is full.
+    /// Records `offset` for `key`. Offsets must rise from call to call. Returns false if the key is new and the table
+    /// is full.
     package mutating func record(_ key: ByteSlice, at offset: Offset) -> Bool {
         let digest = hash.digest(key)
         let slot = slot(of: digest)

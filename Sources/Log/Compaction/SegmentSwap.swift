@@ -1,5 +1,5 @@
-// Replacement of segments by the compacted one. The file names show which steps were done. The partition directory is synced after each
-// step:
+// Replacement of segments by the compacted one. The file names show which steps were done. The partition directory is
+// synced after each step:
 //
 //     step | names on disk                           | what the next start does
 //     -----+-----------------------------------------+------------------------------------------------------------
@@ -10,8 +10,8 @@
 //     5    | new: .swap and final    old: .deleted   | renames the other new files, rebuilds missing indexes
 //     6    | new: final              old: .deleted   | removes the old files
 //
-// The rules are those of Kafka, so that either can open the other's log directories. A .swap file whose base offset is not below that of a
-// .cleaned file belongs to step 2. In steps 2 and 5 the .log file is renamed first.
+// The rules are those of Kafka, so that either can open the other's log directories. A .swap file whose base offset is
+// not below that of a .cleaned file belongs to step 2. In steps 2 and 5 the .log file is renamed first.
 
 import Basics
 import Bytes
@@ -21,10 +21,10 @@ import Records
 enum SegmentSwap {
     /// Steps 2 and 5: changes the suffix of the files of the segment at `base`, and syncs the partition directory.
     static func rename(
-        _ base: Offset, in directory: String, from old: String, to new: String, _ fileSystem: any FileSystem
+        _ base: Offset, in directory: String, from old: String, to new: String, fileSystem: any FileSystem
     ) throws(StorageError) {
         for kind in SegmentFileKind.allCases where kind != .producerSnapshot {
-            let path = directory + "/" + SegmentFiles.name(base, kind)
+            let path = directory + "/" + SegmentFiles.name(base, kind: kind)
             guard try fileSystem.storage.attributes(path + old) != nil else { continue }
             try fileSystem.storage.rename(path + old, to: path + new)
         }
@@ -37,7 +37,7 @@ enum SegmentSwap {
         var others: [(name: String, base: Offset)] = []
     }
 
-    private static func find(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> Found {
+    private static func find(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> Found {
         var found = Found()
         for entry in try fileSystem.storage.entries(directory) {
             if let file = SegmentFiles.parse(entry.name, suffix: SegmentFiles.cleanedSuffix) {
@@ -62,8 +62,8 @@ enum SegmentSwap {
     }
 
     /// Returns nil if there is nothing to finish. Throws if a new segment is damaged.
-    private static func plan(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> Plan? {
-        let found = try find(directory, fileSystem)
+    private static func plan(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> Plan? {
+        let found = try find(directory, fileSystem: fileSystem)
         guard !found.cleaned.isEmpty || !found.swaps.isEmpty else { return nil }
         let unfinished = found.cleaned.map(\.base).min()
         let isValid = { (base: Offset) in unfinished.map { base < $0 } ?? true }
@@ -72,9 +72,10 @@ enum SegmentSwap {
         var replaced: [Range<Offset>] = []
         let logs = found.others.compactMap { SegmentFiles.parse($0.name)?.kind == .log ? $0.base : nil }.sorted()
         for swap in swaps where swap.kind == .log {
-            guard let last = try lastBatch(of: directory + "/" + swap.name, base: swap.base, fileSystem) else { continue }
+            guard let last = try lastBatch(of: directory + "/" + swap.name, base: swap.base, fileSystem: fileSystem)
+            else { continue }
             let range = swap.base..<last.batch.header.nextOffset
-            try require(last, replacing: range, of: logs, directory, fileSystem)
+            try require(last, replacing: range, of: logs, directory: directory, fileSystem: fileSystem)
             replaced.append(range)
         }
         return Plan(
@@ -84,8 +85,8 @@ enum SegmentSwap {
     }
 
     /// Throws the error that `recover` would throw. Changes nothing.
-    static func check(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
-        _ = try plan(directory, fileSystem)
+    static func check(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
+        _ = try plan(directory, fileSystem: fileSystem)
     }
 
     /// Whether `name` may be a file of an interrupted replacement. Without one `recover` has nothing to do.
@@ -94,17 +95,17 @@ enum SegmentSwap {
     }
 
     /// Finishes or undoes interrupted replacements. To be called before the log is loaded.
-    static func recover(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
-        guard let plan = try plan(directory, fileSystem) else { return }
-        try remove(plan.unfinished, directory, fileSystem)
-        try remove(plan.replaced, directory, fileSystem)
+    static func recover(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
+        guard let plan = try plan(directory, fileSystem: fileSystem) else { return }
+        try remove(plan.unfinished, directory: directory, fileSystem: fileSystem)
+        try remove(plan.replaced, directory: directory, fileSystem: fileSystem)
         for base in plan.bases {
-            try rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem)
+            try rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
         }
     }
 
     private static func remove(
-        _ names: [String], _ directory: String, _ fileSystem: any FileSystem
+        _ names: [String], directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
         guard !names.isEmpty else { return }
         for name in names { try fileSystem.storage.remove(directory + "/" + name) }
@@ -119,9 +120,9 @@ enum SegmentSwap {
 
     /// Returns the last batch of a .log file. Throws if any batch is damaged.
     private static func lastBatch(
-        of path: String, base: Offset, _ fileSystem: any FileSystem
+        of path: String, base: Offset, fileSystem: any FileSystem
     ) throws(StorageError) -> Last? {
-        var scanner = try scanner(of: path, base, fileSystem)
+        var scanner = try scanner(of: path, base: base, fileSystem: fileSystem)
         var last: Last?
         while let batch = try scanner.next() {
             last = Last(batch: batch, path: path, position: scanner.position - batch.bytes.count)
@@ -131,41 +132,46 @@ enum SegmentSwap {
     }
 
     private static func scanner(
-        of path: String, _ base: Offset, _ fileSystem: any FileSystem
+        of path: String, base: Offset, fileSystem: any FileSystem
     ) throws(StorageError) -> SegmentScanner {
-        let file = try fileSystem.storage.open(path, .read)
+        let file = try fileSystem.storage.open(path, mode: .read)
         return SegmentScanner(file, offset: base, fileSize: try file.storage.size())
     }
 
-    /// The offset of the last batch decides which old segments are removed, and no checksum covers it. So this throws, before anything is
-    /// removed, unless the last of those segments has the batch, too. `logs` has the base offsets of all segments.
+    /// The offset of the last batch decides which old segments are removed, and no checksum covers it. So this throws,
+    /// before anything is removed, unless the last of those segments has the batch, too. `logs` has the base offsets of
+    /// all segments.
     private static func require(
-        _ last: Last, replacing range: Range<Offset>, of logs: [Offset], _ directory: String, _ fileSystem: any FileSystem
+        _ last: Last, replacing range: Range<Offset>, of logs: [Offset], directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
         guard let old = logs.last(where: { range.contains($0) }), old > range.lowerBound else { return }
-        var scanner = try scanner(of: directory + "/" + SegmentFiles.name(old, .log), old, fileSystem)
+        var scanner = try scanner(
+            of: directory + "/" + SegmentFiles.name(old, kind: .log), base: old, fileSystem: fileSystem)
         while let batch = try scanner.next() {
             guard batch.header.lastOffset >= last.batch.header.lastOffset else { continue }
             if (try? isRemaining(last.batch, of: batch)) ?? false { return }
             throw misplaced(last)
         }
-        // An interrupted removal may have removed some of the old segments. The last segment of a log is never replaced.
+        // An interrupted removal may have removed some of the old segments. The last segment of a log is never
+        // replaced.
         guard scanner.cause == nil, old != logs.last else { throw misplaced(last) }
     }
 
     private static func misplaced(_ last: Last) -> StorageError {
         .corrupt(
             path: last.path, position: last.position,
-            reason: "the last batch has offset \(last.batch.header.baseOffset), but the segments to be replaced have no such batch"
+            reason:
+                "the last batch has offset \(last.batch.header.baseOffset), but the segments to be replaced have no such batch"
         )
     }
 
     /// Whether `batch` can be `old` after compaction, which keeps the offsets, the producer and the content of records.
     private static func isRemaining(_ batch: RecordBatch, of old: RecordBatch) throws(RecordError) -> Bool {
-        let (new, former) = (batch.header, old.header)
-        guard new.baseOffset == former.baseOffset, new.lastOffsetDelta == former.lastOffsetDelta,
-            new.producerId == former.producerId, new.producerEpoch == former.producerEpoch,
-            new.baseSequence == former.baseSequence, new.isControl == former.isControl
+        let new = batch.header
+        let previous = old.header
+        guard new.baseOffset == previous.baseOffset, new.lastOffsetDelta == previous.lastOffsetDelta,
+            new.producerId == previous.producerId, new.producerEpoch == previous.producerEpoch,
+            new.baseSequence == previous.baseSequence, new.isControl == previous.isControl
         else { return false }
         var kept = try RecordReader(batch, expansionLimit: .max)
         guard let record = try kept.next() else { return true }

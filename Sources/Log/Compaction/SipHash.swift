@@ -1,6 +1,6 @@
-// SipHash-2-4 with 128 bits of result: J.-P. Aumasson, D. J. Bernstein, "SipHash: a fast short-input PRF" (2012), and the
-// authors' reference code for the longer result. Without the secret key a client cannot find two record keys with the same hash. Among 2^32
-// random keys two have the same with a probability below 2^-64.
+// SipHash-2-4 with 128 bits of result: J.-P. Aumasson, D. J. Bernstein, "SipHash: a fast short-input PRF" (2012), and
+// the authors' reference code for the longer result. Without the secret key a client cannot find two record keys with
+// the same hash. Among 2^32 random keys two have the same with a probability below 2^-64.
 
 package import Bytes
 

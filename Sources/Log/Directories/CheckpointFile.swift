@@ -1,7 +1,7 @@
 // Checkpoints: small text files that are replaced as a whole.
 //
-// Order: write a temporary file, sync it, rename it over the old one, sync the directory. So after a crash the file has either the old
-// content or the new one. All checkpoints have Kafka's format (`OffsetCheckpoint` has those of offsets):
+// Order: write a temporary file, sync it, rename it over the old one, sync the directory. So after a crash the file has
+// either the old content or the new one. All checkpoints have Kafka's format (`OffsetCheckpoint` has those of offsets):
 //
 //     0                        version of the format
 //     2                        count of the lines that follow
@@ -17,10 +17,10 @@ package enum CheckpointFile {
 
     /// Replaces the file `name` in `directory` by `content`, durably.
     package static func replace(
-        _ name: String, in directory: String, with content: ByteSlice, _ fileSystem: any FileSystem
+        _ name: String, in directory: String, with content: ByteSlice, fileSystem: any FileSystem
     ) throws(StorageError) {
         let temporary = directory + "/" + name + temporarySuffix
-        let file = try fileSystem.storage.open(temporary, .replace)
+        let file = try fileSystem.storage.open(temporary, mode: .replace)
         try file.storage.write([content], at: 0)
         try file.storage.sync()
         try fileSystem.storage.rename(temporary, to: directory + "/" + name)
@@ -29,26 +29,26 @@ package enum CheckpointFile {
 
     /// The whole content of a file, or nil if it does not exist.
     package static func content(
-        _ path: String, _ fileSystem: any FileSystem
+        _ path: String, fileSystem: any FileSystem
     ) throws(StorageError) -> ByteSlice? {
         guard let attributes = try fileSystem.storage.attributes(path) else { return nil }
-        return try fileSystem.storage.open(path, .read).storage.read(at: 0, count: attributes.size)
+        return try fileSystem.storage.open(path, mode: .read).storage.read(at: 0, count: attributes.size)
     }
 
     /// Replaces a checkpoint by `lines`.
     package static func write(
-        _ lines: [String], to name: String, in directory: String, _ fileSystem: any FileSystem
+        _ lines: [String], to name: String, in directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
         let text = "0\n\(lines.count)\n" + lines.map { $0 + "\n" }.joined()
-        try replace(name, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem)
+        try replace(name, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
-    /// Reads the entries of a checkpoint, split into fields; nil if there is no such file. Throws if the file is incomplete or of another
-    /// version: an empty file is not an empty list.
+    /// Reads the entries of a checkpoint, split into fields; nil if there is no such file. Throws if the file is
+    /// incomplete or of another version: an empty file is not an empty list.
     package static func read(
-        _ path: String, fieldCount: Int, _ fileSystem: any FileSystem
+        _ path: String, fieldCount: Int, fileSystem: any FileSystem
     ) throws(StorageError) -> [[Substring]]? {
-        guard let content = try content(path, fileSystem) else { return nil }
+        guard let content = try content(path, fileSystem: fileSystem) else { return nil }
         // A split of bytes is many times faster than one of characters.
         let lines = content.string.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         guard lines.count >= 2, Substring(lines[0]) == "0" else {
@@ -57,7 +57,8 @@ package enum CheckpointFile {
         guard let count = Int(Substring(lines[1])), count >= 0, count <= lines.count - 2 else {
             throw .malformed(path: path, reason: "the file has fewer entries than its second line says")
         }
-        let entries = lines[2..<count + 2].map { line in line.split(separator: UInt8(ascii: " ")).map { Substring($0) } }
+        let entries = lines[2..<count + 2].map { line in line.split(separator: UInt8(ascii: " ")).map { Substring($0) }
+        }
         guard entries.allSatisfy({ $0.count == fieldCount }) else {
             throw .malformed(path: path, reason: "an entry does not have \(fieldCount) fields")
         }

@@ -1,52 +1,54 @@
-// The file system of one log directory. The first failed sync of any file takes the directory offline, and every later operation in it
-// fails: Linux may drop the data of a failed sync, and a later sync would succeed without them. The log uses no other way to its files, so
-// no failed sync is overlooked.
+// The file system of one log directory. The first failed sync of any file takes the directory offline, and every later
+// operation in it fails: Linux may drop the data of a failed sync, and a later sync would succeed without them. The log
+// uses no other way to its files, so no failed sync is overlooked.
 
 import Bytes
 package import Environment
 
 /// Takes the log directory offline after a failed sync.
-package struct FolderFileSystem: FileSystem {
+package struct DirectoryFileSystem: FileSystem {
     private let inner: any FileSystem
-    private let health: FolderHealth
+    private let health: DirectoryHealth
 
-    package init(_ inner: any FileSystem, _ health: FolderHealth) {
+    package init(_ inner: any FileSystem, health: DirectoryHealth) {
         self.inner = inner
         self.health = health
     }
 
     private func guarded<Result>(
-        _ operation: String, _ path: String, _ body: () throws(FileError) -> Result
+        _ operation: String, path: String, body: () throws(FileError) -> Result
     ) throws(FileError) -> Result {
-        try health.guarded(operation, path, body)
+        try health.guarded(operation, path: path, body: body)
     }
 
-    package func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        try guarded("open", path) { () throws(FileError) in FolderFile(try inner.open(path, mode), health) }
+    package func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        try guarded("open", path: path) { () throws(FileError) in
+            DirectoryFile(try inner.open(path, mode: mode), health: health)
+        }
     }
 
     package func createDirectory(_ path: String) throws(FileError) {
-        try guarded("mkdir", path) { () throws(FileError) in try inner.createDirectory(path) }
+        try guarded("mkdir", path: path) { () throws(FileError) in try inner.createDirectory(path) }
     }
 
     package func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
-        try guarded("opendir", path) { () throws(FileError) in try inner.entries(path) }
+        try guarded("opendir", path: path) { () throws(FileError) in try inner.entries(path) }
     }
 
     package func attributes(_ path: String) throws(FileError) -> FileAttributes? {
-        try guarded("stat", path) { () throws(FileError) in try inner.attributes(path) }
+        try guarded("stat", path: path) { () throws(FileError) in try inner.attributes(path) }
     }
 
     package func rename(_ source: String, to target: String) throws(FileError) {
-        try guarded("rename", source) { () throws(FileError) in try inner.rename(source, to: target) }
+        try guarded("rename", path: source) { () throws(FileError) in try inner.rename(source, to: target) }
     }
 
     package func remove(_ path: String) throws(FileError) {
-        try guarded("unlink", path) { () throws(FileError) in try inner.remove(path) }
+        try guarded("unlink", path: path) { () throws(FileError) in try inner.remove(path) }
     }
 
     package func syncDirectory(_ path: String) throws(FileError) {
-        try guarded("fsync", path) { () throws(FileError) in try inner.syncDirectory(path) }
+        try guarded("fsync", path: path) { () throws(FileError) in try inner.syncDirectory(path) }
     }
 
     package func lock(_ path: String) throws(FileError) -> any FileLock { try inner.lock(path) }
@@ -54,18 +56,18 @@ package struct FolderFileSystem: FileSystem {
     package var uptimeId: String? { inner.uptimeId }
 
     package func disk(_ path: String) throws(FileError) -> (any Disk)? {
-        try inner.disk(path).map { FolderDisk($0, health, path) }
+        try inner.disk(path).map { DirectoryDisk($0, health: health, path: path) }
     }
 
     package func space(_ path: String) throws(FileError) -> (total: Int, free: Int) { try inner.space(path) }
 }
 
-extension FolderHealth {
+extension DirectoryHealth {
     /// Runs `body`, and takes the log directory offline if a sync fails. Throws `.offline` if it is offline already.
     fileprivate func guarded<Result>(
-        _ operation: String, _ path: String, _ body: () throws(FileError) -> Result
+        _ operation: String, path: String, body: () throws(FileError) -> Result
     ) throws(FileError) -> Result {
-        guard !isOffline else { throw FileError(.offline, operation, path: path) }
+        guard !isOffline else { throw FileError(.offline, operation: operation, path: path) }
         do throws(FileError) {
             return try body()
         } catch {
@@ -75,27 +77,27 @@ extension FolderHealth {
     }
 }
 
-private final class FolderDisk: Disk {
+private final class DirectoryDisk: Disk {
     private let inner: any Disk
-    private let health: FolderHealth
+    private let health: DirectoryHealth
     private let path: String
 
-    init(_ inner: any Disk, _ health: FolderHealth, _ path: String) {
+    init(_ inner: any Disk, health: DirectoryHealth, path: String) {
         self.inner = inner
         self.health = health
         self.path = path
     }
 
     func sync() throws(FileError) {
-        try health.guarded("syncfs", path) { () throws(FileError) in try inner.sync() }
+        try health.guarded("syncfs", path: path) { () throws(FileError) in try inner.sync() }
     }
 }
 
-private final class FolderFile: File {
+private final class DirectoryFile: File {
     private let inner: any File
-    private let health: FolderHealth
+    private let health: DirectoryHealth
 
-    init(_ inner: any File, _ health: FolderHealth) {
+    init(_ inner: any File, health: DirectoryHealth) {
         self.inner = inner
         self.health = health
     }
@@ -104,9 +106,9 @@ private final class FolderFile: File {
     var source: any FileSource { inner.source }
 
     private func guarded<Result>(
-        _ operation: String, _ body: () throws(FileError) -> Result
+        _ operation: String, body: () throws(FileError) -> Result
     ) throws(FileError) -> Result {
-        try health.guarded(operation, path, body)
+        try health.guarded(operation, path: path, body: body)
     }
 
     func size() throws(FileError) -> Int {

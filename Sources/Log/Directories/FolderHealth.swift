@@ -1,14 +1,15 @@
 // The health of one log directory: whether it is online, and how much space is free.
 //
-// Invariant: a log directory that is offline stays so until the process ends. The free space is measured at intervals. In between each
-// accepted request is subtracted, so that fast producers cannot use up the reserve before the next measurement.
+// Invariant: a log directory that is offline stays so until the process ends. The free space is measured at intervals.
+// In between each accepted request is subtracted, so that fast producers cannot use up the reserve before the next
+// measurement.
 
 import Basics
 import Environment
 package import Synchronization
 
 /// The health of a log directory. Any thread may call.
-package final class FolderHealth: Sendable {
+package final class DirectoryHealth: Sendable {
     package let path: String
     private let offline = Atomic(false)
     private let state = Mutex(State())
@@ -20,7 +21,8 @@ package final class FolderHealth: Sendable {
     private let reserve = Atomic(SpaceLimits.none.reserve)
     private let throttle = Atomic(SpaceLimits.none.throttle)
     private let lastCheck = Mutex(Check())
-    /// Produce requests that were rejected because the disk is full, and responses with a throttle time because it is almost full.
+    /// Produce requests that were rejected because the disk is full, and responses with a throttle time because it is
+    /// almost full.
     package let rejectedCount = Atomic(0)
     package let throttledCount = Atomic(0)
 
@@ -57,7 +59,8 @@ package final class FolderHealth: Sendable {
         onFailure?(error)
     }
 
-    /// Calls `action` once, on any thread, when the log directory goes offline, or now if it is. `action` must not block.
+    /// Calls `action` once, on any thread, when the log directory goes offline, or now if it is. `action` must not
+    /// block.
     package func onFailure(_ action: @escaping @Sendable (StorageError) -> Void) {
         let failure = state.withLock { state in
             state.onFailure = action
@@ -68,11 +71,12 @@ package final class FolderHealth: Sendable {
 
     // MARK: Space
 
-    /// Records a measurement of the free space, and the limits. Returns what they mean for producers, before and now. A rejection since the
-    /// last measurement counts as `refused`, even if a smaller request would fit, until there is more space than at that time.
+    /// Records a measurement of the free space, and the limits. Returns what they mean for producers, before and now. A
+    /// rejection since the last measurement counts as `refused`, even if a smaller request would fit, until there is
+    /// more space than at that time.
     @discardableResult
     package func measured(
-        free: Int, _ limits: SpaceLimits
+        free: Int, limits: SpaceLimits
     ) -> (before: SpaceLimits.Verdict, now: SpaceLimits.Verdict) {
         reserve.store(limits.reserve, ordering: .relaxed)
         throttle.store(limits.throttle, ordering: .relaxed)
@@ -83,7 +87,9 @@ package final class FolderHealth: Sendable {
             let before = last.verdict
             last.verdict = limits.verdict(free: free)
             if refusedCount > last.refusedCount {
-                (last.verdict, last.refusedCount, last.refusedFree) = (.refused, refusedCount, free)
+                last.verdict = .refused
+                last.refusedCount = refusedCount
+                last.refusedFree = free
             } else if before == .refused, last.verdict != .open, free < last.refusedFree + limits.step {
                 last.verdict = .refused
             }
@@ -102,7 +108,8 @@ package final class FolderHealth: Sendable {
     /// Whether produce requests are rejected, now or at the last measurement.
     package var isRejecting: Bool { verdict == .refused || lastCheck.withLock { $0.verdict == .refused } }
 
-    /// Whether producers are throttled or rejected, now or at the last measurement, so that files should be deleted early.
+    /// Whether producers are throttled or rejected, now or at the last measurement, so that files should be deleted
+    /// early.
     package var lacksSpace: Bool { verdict != .open || lastCheck.withLock { $0.verdict } != .open }
 
     /// Returns the throttle time for a produce response, and counts it if it is not zero.
@@ -112,9 +119,11 @@ package final class FolderHealth: Sendable {
         return delay
     }
 
-    /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if too little would be left for `priority`.
+    /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if too little would be left
+    /// for `priority`.
     package func reserveSpace(_ count: Int, priority: SpacePriority = .producer) -> Bool {
-        guard freeBytes.load(ordering: .relaxed) - count >= priority.floor(ofReserve: reserve.load(ordering: .relaxed)) else {
+        guard freeBytes.load(ordering: .relaxed) - count >= priority.floor(ofReserve: reserve.load(ordering: .relaxed))
+        else {
             rejectedCount.add(1, ordering: .relaxed)
             return false
         }

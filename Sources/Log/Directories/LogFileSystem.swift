@@ -1,11 +1,11 @@
 // The file system of one log. Every operation on a path passes the log's gate.
 //
-// The same path may belong to another log later: after a topic was deleted, a new one can have its name. So a log that is deleted or moved
-// closes its gate first. From then on its operations on paths throw `.closed`, and cannot change the files of the other log. Open files
-// stay open.
+// The same path may belong to another log later: after a topic was deleted, a new one can have its name. So a log that
+// is deleted or moved closes its gate first. From then on its operations on paths throw `.closed`, and cannot change
+// the files of the other log. Open files stay open.
 //
-// `close` waits for running operations. Each of them holds one of three locks, whichever is free, and `close` takes all three, so that
-// operations do not wait for each other. No other lock is taken inside.
+// `close` waits for running operations. Each of them holds one of three locks, whichever is free, and `close` takes all
+// three, so that operations do not wait for each other. No other lock is taken inside.
 
 import Environment
 import Synchronization
@@ -23,32 +23,32 @@ struct LogFileSystem: FileSystem {
     /// Returns `other`, which has the same files, with the gate of this log.
     func through(_ other: any FileSystem) -> LogFileSystem { LogFileSystem(inner: other, gate: gate) }
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        try gate.pass("open", path) { () throws(FileError) in try inner.open(path, mode) }
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        try gate.pass("open", path: path) { () throws(FileError) in try inner.open(path, mode: mode) }
     }
 
     func createDirectory(_ path: String) throws(FileError) {
-        try gate.pass("mkdir", path) { () throws(FileError) in try inner.createDirectory(path) }
+        try gate.pass("mkdir", path: path) { () throws(FileError) in try inner.createDirectory(path) }
     }
 
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
-        try gate.pass("opendir", path) { () throws(FileError) in try inner.entries(path) }
+        try gate.pass("opendir", path: path) { () throws(FileError) in try inner.entries(path) }
     }
 
     func attributes(_ path: String) throws(FileError) -> FileAttributes? {
-        try gate.pass("stat", path) { () throws(FileError) in try inner.attributes(path) }
+        try gate.pass("stat", path: path) { () throws(FileError) in try inner.attributes(path) }
     }
 
     func rename(_ source: String, to target: String) throws(FileError) {
-        try gate.pass("rename", source) { () throws(FileError) in try inner.rename(source, to: target) }
+        try gate.pass("rename", path: source) { () throws(FileError) in try inner.rename(source, to: target) }
     }
 
     func remove(_ path: String) throws(FileError) {
-        try gate.pass("unlink", path) { () throws(FileError) in try inner.remove(path) }
+        try gate.pass("unlink", path: path) { () throws(FileError) in try inner.remove(path) }
     }
 
     func syncDirectory(_ path: String) throws(FileError) {
-        try gate.pass("fsync", path) { () throws(FileError) in try inner.syncDirectory(path) }
+        try gate.pass("fsync", path: path) { () throws(FileError) in try inner.syncDirectory(path) }
     }
 
     func lock(_ path: String) throws(FileError) -> any FileLock { try inner.lock(path) }
@@ -66,9 +66,9 @@ final class LogGate: Sendable {
 
     /// Runs `body`, or throws `.closed` if the gate is closed. The gate is not closed while `body` runs.
     func pass<Result>(
-        _ operation: String, _ path: String, _ body: () throws(FileError) -> Result
+        _ operation: String, path: String, body: () throws(FileError) -> Result
     ) throws(FileError) -> Result {
-        let closed = FileError(.closed, operation, path: path)
+        let closed = FileError(.closed, operation: operation, path: path)
         let atFirst = try first.withLockIfAvailable { isClosed throws(FileError) in
             guard !isClosed else { throw closed }
             return try body()

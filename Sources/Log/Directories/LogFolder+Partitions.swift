@@ -11,32 +11,32 @@ package import Basics
 import Bytes
 import Environment
 
-extension LogFolder {
+extension LogDirectory {
     private static let deletedSuffix = "-delete"
     private static let straySuffix = "-stray"
     private static let futureSuffix = "-future"
     private static let completeName = "copy-complete"
     /// The longest file name on Linux, in bytes.
-    private static let nameMax = 255
+    private static let maxName = 255
     /// The longest name of a topic.
-    private static let topicMax = 249
+    private static let maxTopic = 249
 
     /// Creates a partition directory with `partition.metadata`, and syncs both.
-    func create(_ directory: String, topicId: Uuid, _ fileSystem: any FileSystem) throws(StorageError) {
+    func create(_ directory: String, topicId: Uuid, fileSystem: any FileSystem) throws(StorageError) {
         try fileSystem.storage.createDirectory(directory)
         try fileSystem.storage.syncDirectory(path)
-        try write(topicId, to: directory, fileSystem)
+        try write(topicId, to: directory, fileSystem: fileSystem)
     }
 
     /// Gives a directory without `partition.metadata` that file: its creation has failed, or an old Kafka has made it.
     package func adopt(_ partition: TopicPartition, topicId: Uuid) throws(StorageError) {
-        try write(topicId, to: directory(of: partition), fileSystem)
+        try write(topicId, to: directory(of: partition), fileSystem: fileSystem)
     }
 
-    private func write(_ topicId: Uuid, to directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    private func write(_ topicId: Uuid, to directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let text = "version: 0\ntopic_id: \(topicId)"
         try CheckpointFile.replace(
-            LogFolder.metadataName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem)
+            LogDirectory.metadataName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
     private static let metadataName = "partition.metadata"
@@ -48,12 +48,12 @@ extension LogFolder {
 
     /// Returns the topic id in `partition.metadata` in `directory`; nil if there is no such file.
     package func topicId(in directory: String) throws(StorageError) -> Uuid? {
-        try LogFolder.topicId(in: directory, fileSystem)
+        try LogDirectory.topicId(in: directory, fileSystem: fileSystem)
     }
 
-    static func topicId(in directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> Uuid? {
-        let path = directory + "/" + LogFolder.metadataName
-        guard let text = try CheckpointFile.content(path, fileSystem)?.string else { return nil }
+    static func topicId(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> Uuid? {
+        let path = directory + "/" + LogDirectory.metadataName
+        guard let text = try CheckpointFile.content(path, fileSystem: fileSystem)?.string else { return nil }
         let key = "topic_id: ".utf8
         for line in text.utf8.split(separator: UInt8(ascii: "\n")) where line.starts(with: key) {
             return Uuid(String(Substring(line.dropFirst(key.count))))
@@ -70,19 +70,20 @@ extension LogFolder {
 
     /// Gives `directory`, which may be that of a future replica, the suffix `-delete`. Returns its new path.
     package func retire(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
-        try rename(directory, of: partition, id, LogFolder.deletedSuffix)
+        try rename(directory, of: partition, id: id, suffix: LogDirectory.deletedSuffix)
     }
 
     /// Gives the directory of a partition that the cluster does not have the suffix `-stray`. Returns its new path.
-    package func renameStray(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
-        try rename(directory, of: partition, id, LogFolder.straySuffix)
+    package func renameStray(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String
+    {
+        try rename(directory, of: partition, id: id, suffix: LogDirectory.straySuffix)
     }
 
     private func rename(
-        _ directory: String, of partition: TopicPartition, _ id: Uuid, _ suffix: String
+        _ directory: String, of partition: TopicPartition, id: Uuid, suffix: String
     ) throws(StorageError) -> String {
-        let tail = "-\(partition.partition).\(LogFolder.hexadecimal(id))\(suffix)"
-        let target = path + "/" + partition.topic.prefix(LogFolder.topicMax - tail.utf8.count) + tail
+        let tail = "-\(partition.partition).\(LogDirectory.hexadecimal(id))\(suffix)"
+        let target = path + "/" + partition.topic.prefix(LogDirectory.maxTopic - tail.utf8.count) + tail
         try rename(directory, to: target)
         return target
     }
@@ -105,27 +106,27 @@ extension LogFolder {
     /// Returns a directory name for a future replica of `partition`; nil if it would be too long.
     package static func futureName(of partition: TopicPartition, id: Uuid) -> String? {
         let name = "\(partition).\(hexadecimal(id))\(futureSuffix)"
-        return name.utf8.count <= nameMax ? name : nil
+        return name.utf8.count <= maxName ? name : nil
     }
 
     /// Creates the directory of a future replica, and syncs it.
     package func createFuture(_ directory: String, topicId: Uuid) throws(StorageError) {
-        try create(directory, topicId: topicId, fileSystem)
+        try create(directory, topicId: topicId, fileSystem: fileSystem)
     }
 
     /// Marks a copy as complete: if a start finds no log of the partition, the copy becomes it.
     package func markComplete(_ copy: String) throws(StorageError) {
-        try CheckpointFile.replace(LogFolder.completeName, in: copy, with: .empty, fileSystem)
+        try CheckpointFile.replace(LogDirectory.completeName, in: copy, with: .empty, fileSystem: fileSystem)
     }
 
     package func isComplete(_ copy: String) throws(StorageError) -> Bool {
-        try fileSystem.storage.attributes(copy + "/" + LogFolder.completeName) != nil
+        try fileSystem.storage.attributes(copy + "/" + LogDirectory.completeName) != nil
     }
 
     /// Removes the mark of `markComplete`, if there is one.
     package func unmark(_ copy: String) throws(StorageError) {
         guard try isComplete(copy) else { return }
-        try fileSystem.storage.remove(copy + "/" + LogFolder.completeName)
+        try fileSystem.storage.remove(copy + "/" + LogDirectory.completeName)
     }
 
     // MARK: Listing
@@ -144,12 +145,12 @@ extension LogFolder {
         var found = Listing()
         for entry in try fileSystem.storage.entries(path) where entry.isDirectory {
             let name = entry.name
-            if let partition = LogFolder.partition(named: name) {
+            if let partition = LogDirectory.partition(named: name) {
                 found.partitions.append(partition)
-            } else if name.hasSuffix(LogFolder.deletedSuffix) {
+            } else if name.hasSuffix(LogDirectory.deletedSuffix) {
                 found.retired.append(path + "/" + name)
-            } else if name.hasSuffix(LogFolder.futureSuffix), let dot = name.lastIndex(of: "."),
-                let partition = LogFolder.partition(named: String(name[..<dot]))
+            } else if name.hasSuffix(LogDirectory.futureSuffix), let dot = name.lastIndex(of: "."),
+                let partition = LogDirectory.partition(named: String(name[..<dot]))
             {
                 found.futures.append((partition, path + "/" + name))
             }

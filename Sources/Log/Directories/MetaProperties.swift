@@ -24,9 +24,9 @@ package struct MetaProperties: Hashable, Sendable {
     }
 
     /// Reads the file; nil if there is none.
-    package init?(reading directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package init?(reading directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + MetaProperties.fileName
-        guard let content = try CheckpointFile.content(path, fileSystem) else { return nil }
+        guard let content = try CheckpointFile.content(path, fileSystem: fileSystem) else { return nil }
         var values: [String: String] = [:]
         // Editors may write other line ends. Split by bytes, since Swift takes "\r\n" for one character.
         let lines = content.array.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
@@ -47,7 +47,7 @@ package struct MetaProperties: Hashable, Sendable {
         self.init(clusterId: clusterId, nodeId: NodeId(nodeId), directoryId: directoryId)
     }
 
-    package func write(to directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package func write(to directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let text = """
             version=1
             cluster.id=\(clusterId)
@@ -56,6 +56,6 @@ package struct MetaProperties: Hashable, Sendable {
 
             """
         try CheckpointFile.replace(
-            MetaProperties.fileName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem)
+            MetaProperties.fileName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 }

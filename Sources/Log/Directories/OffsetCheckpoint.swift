@@ -6,9 +6,10 @@
 //     orders 1 77
 //     orders:81GDrX5ARUeXAvIvU88V0Q 0 0      the topic id for which the entries of `orders` were written
 //
-// A deleted topic can leave entries behind: a write after its deletion may fail, or a crash may come first. By the topic id a start
-// tells them from those of a new topic with the same name. Apache Kafka takes the last line for a partition that it does not have, since no
-// topic name has a colon. It leaves the line out when it writes the file, and then the name alone decides.
+// A deleted topic can leave entries behind: a write after its deletion may fail, or a crash may come first. By the
+// topic id a start tells them from those of a new topic with the same name. Apache Kafka takes the last line for a
+// partition that it does not have, since no topic name has a colon. It leaves the line out when it writes the file, and
+// then the name alone decides.
 
 package import Basics
 package import Environment
@@ -25,27 +26,27 @@ package struct OffsetCheckpoint: Hashable, Sendable {
         self.topicIds = topicIds.filter { topics.contains($0.key) }
     }
 
-    /// Whether the entries of `topic` were written for a former topic of that name. `currentId` returns the id of the topic that has a name
-    /// now; nil if there is none.
-    func isFormer(_ topic: String, _ currentId: (String) -> Uuid?) -> Bool {
+    /// Whether the entries of `topic` were written for a former topic of that name. `currentId` returns the id of the
+    /// topic that has a name now; nil if there is none.
+    func isFormer(_ topic: String, currentId: (String) -> Uuid?) -> Bool {
         guard let written = topicIds[topic], let current = currentId(topic) else { return false }
         return written != current
     }
 
     /// The offsets without those of former topics.
     func offsets(ofCurrent currentId: (String) -> Uuid?) -> [TopicPartition: Offset] {
-        let former = Set(topicIds.keys.filter { isFormer($0, currentId) })
-        return former.isEmpty ? offsets : offsets.filter { !former.contains($0.key.topic) }
+        let previous = Set(topicIds.keys.filter { isFormer($0, currentId: currentId) })
+        return previous.isEmpty ? offsets : offsets.filter { !previous.contains($0.key.topic) }
     }
 
     // MARK: File
 
     private static let separator: Unicode.Scalar = ":"
 
-    /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read. With a `topic` it has only
-    /// the offsets of that one.
-    package init?(reading path: String, of topic: String? = nil, _ fileSystem: any FileSystem) throws(StorageError) {
-        guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem) else { return nil }
+    /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read. With a `topic`
+    /// it has only the offsets of that one.
+    package init?(reading path: String, of topic: String? = nil, fileSystem: any FileSystem) throws(StorageError) {
+        guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem) else { return nil }
         var offsets: [TopicPartition: Offset] = [:]
         var topicIds: [String: Uuid] = [:]
         if topic == nil {
@@ -53,7 +54,9 @@ package struct OffsetCheckpoint: Hashable, Sendable {
             topicIds.reserveCapacity(entries.count / 2)
         }
         for entry in entries {
-            guard let partition = Int32(entry[1]), let offset = Int64(entry[2]), SegmentFiles.bases.contains(Offset(offset)) else {
+            guard let partition = Int32(entry[1]), let offset = Int64(entry[2]),
+                SegmentFiles.bases.contains(Offset(offset))
+            else {
                 throw .malformed(path: path, reason: "an entry is not a partition and a possible offset")
             }
             if let topic, !entry[0].utf8.elementsEqual(topic.utf8) { continue }
@@ -63,7 +66,8 @@ package struct OffsetCheckpoint: Hashable, Sendable {
                 offsets[TopicPartition(String(entry[0]), partition)] = Offset(offset)
             }
         }
-        (self.offsets, self.topicIds) = (offsets, topicIds)
+        self.offsets = offsets
+        self.topicIds = topicIds
     }
 
     /// Splits `orders:81GDrX5ARUeXAvIvU88V0Q`; nil for the name of a topic.
@@ -76,9 +80,9 @@ package struct OffsetCheckpoint: Hashable, Sendable {
     }
 
     /// Replaces the checkpoint `name` in `directory`. The entries are sorted.
-    package func write(to name: String, in directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package func write(to name: String, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let entries = offsets.sorted { $0.key < $1.key }.map { "\($0.key.topic) \($0.key.partition) \($0.value)" }
         let ids = topicIds.sorted { $0.key < $1.key }.map { "\($0.key)\(OffsetCheckpoint.separator)\($0.value) 0 0" }
-        try CheckpointFile.write(entries + ids, to: name, in: directory, fileSystem)
+        try CheckpointFile.write(entries + ids, to: name, in: directory, fileSystem: fileSystem)
     }
 }

@@ -3,8 +3,8 @@
 //     free bytes   |<-- refused -->|<--- throttled --->|<-- open
 //                  0           reserve             throttle
 //
-// The metadata log, checkpoints, indexes and deletions may use the reserve. Appends may use a part of it if they lead to
-// deletions (`SpacePriority`).
+// The metadata log, checkpoints, indexes and deletions may use the reserve. Appends may use a part of it if they lead
+// to deletions (`SpacePriority`).
 
 import Basics
 
@@ -12,7 +12,8 @@ import Basics
 package enum SpacePriority: Sendable {
     /// None of it.
     case producer
-    /// Half of it: consumers must be able to join their groups, and open transactions must end before their records can be consumed.
+    /// Half of it: consumers must be able to join their groups, and open transactions must end before their records can
+    /// be consumed.
     case coordinator
     /// Seven eighths of it: a queue deletes only records whose acknowledgements are stored.
     case acknowledgement
@@ -44,18 +45,18 @@ package struct SpaceLimits: Hashable, Sendable {
     package let throttle: Int
 
     /// The longest throttle time.
-    package static let delayMax: Duration = .seconds(1)
+    package static let maxDelay: Duration = .seconds(1)
     /// The largest default reserve.
-    package static let reserveMax = 64 << 20
+    package static let maxReserve = 64 << 20
 
     /// No limits.
     package static let none = SpaceLimits(total: 0, reserve: 0, throttle: 0)
 
-    /// Limits for a disk of `total` bytes. The default reserve is a twentieth of the disk, at most 64 MiB. The default throttle limit is
-    /// twice the reserve.
+    /// Limits for a disk of `total` bytes. The default reserve is a twentieth of the disk, at most 64 MiB. The default
+    /// throttle limit is twice the reserve.
     package init(total: Int, reserve: Int?, throttle: Int?) {
         self.total = total
-        self.reserve = max(0, reserve ?? min(total / 20, SpaceLimits.reserveMax))
+        self.reserve = max(0, reserve ?? min(total / 20, SpaceLimits.maxReserve))
         self.throttle = max(self.reserve, throttle ?? (self.reserve > Int.max / 2 ? Int.max : self.reserve * 2))
     }
 
@@ -66,7 +67,7 @@ package struct SpaceLimits: Hashable, Sendable {
         if free < reserve { return .refused }
         guard free < throttle else { return .open }
         let span = Double(throttle - reserve)
-        let delay = Double(SpaceLimits.delayMax.wholeMilliseconds) * (Double(throttle - free) / span)
+        let delay = Double(SpaceLimits.maxDelay.wholeMilliseconds) * (Double(throttle - free) / span)
         return .throttled(.milliseconds(max(1, Int64(delay))))
     }
 }
@@ -77,7 +78,7 @@ extension SpaceLimits.Verdict {
         switch self {
         case .open: .zero
         case .throttled(let delay): delay
-        case .refused: SpaceLimits.delayMax
+        case .refused: SpaceLimits.maxDelay
         }
     }
 }

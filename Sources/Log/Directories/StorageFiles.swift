@@ -1,5 +1,5 @@
-// The file system with the errors of the log: `fileSystem.storage` and `file.storage` offer the same operations, and throw
-// `StorageError`.
+// The file system with the errors of the log: `fileSystem.storage` and `file.storage` offer the same operations, and
+// throw `StorageError`.
 //
 // A path that does not belong to the log any more is the error `.closed`; every other failure is `.file`.
 
@@ -30,15 +30,15 @@ extension ReadWindow {
 package struct StorageFileSystem: Sendable {
     fileprivate let fileSystem: any FileSystem
 
-    package func open(_ path: String, _ mode: OpenMode) throws(StorageError) -> any File {
-        do { return try fileSystem.open(path, mode) } catch { throw StorageError(error) }
+    package func open(_ path: String, mode: OpenMode) throws(StorageError) -> any File {
+        do { return try fileSystem.open(path, mode: mode) } catch { throw StorageError(error) }
     }
 
     /// Opens the file at `path` and returns it with its size in bytes.
     package func openWithSize(
-        _ path: String, _ mode: OpenMode = .read
+        _ path: String, mode: OpenMode = .read
     ) throws(StorageError) -> (file: any File, size: Int) {
-        let file = try open(path, mode)
+        let file = try open(path, mode: mode)
         return (file, try file.storage.size())
     }
 

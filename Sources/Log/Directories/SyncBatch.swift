@@ -1,7 +1,7 @@
 // Changes of many small files with two syncs of the whole disk, instead of three syncs for each file.
 //
-// `SyncBatch` is a file system that defers syncs and renames until `commit`. That syncs the disk, so that all contents are durable, renames
-// the files, and syncs the disk again. So each checkpoint is replaced in the safe order.
+// `SyncBatch` is a file system that defers syncs and renames until `commit`. That syncs the disk, so that all contents
+// are durable, renames the files, and syncs the disk again. So each checkpoint is replaced in the safe order.
 
 import Bytes
 package import Environment
@@ -13,7 +13,7 @@ package final class SyncBatch: FileSystem {
     private let disk: any Disk
     private let renames = Mutex<[(source: String, target: String)]>([])
 
-    package init(_ fileSystem: any FileSystem, _ disk: any Disk) {
+    package init(_ fileSystem: any FileSystem, disk: any Disk) {
         self.fileSystem = fileSystem
         self.disk = disk
     }
@@ -27,8 +27,8 @@ package final class SyncBatch: FileSystem {
         renames.withLock { $0 = [] }
     }
 
-    package func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        UnsyncedFile(try fileSystem.open(path, mode))
+    package func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        UnsyncedFile(try fileSystem.open(path, mode: mode))
     }
 
     package func createDirectory(_ path: String) throws(FileError) { try fileSystem.createDirectory(path) }

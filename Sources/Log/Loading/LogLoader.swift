@@ -1,9 +1,9 @@
 // Loading of a log from its partition directory, with recovery after a crash.
 //
-// After a clean shutdown the loader trusts the files, and reads only the batches after the last index entry. After a crash it scans
-// every segment that reaches the recovery point, checks the checksums, rebuilds the indexes and removes a torn end, of which it keeps a
-// copy beside the log (`KeptFiles`). A damaged batch below the recovery point, or before good ones where a power failure cannot be the
-// cause (`UnsyncedWrites`), is an error, never the end of the log.
+// After a clean shutdown the loader trusts the files, and reads only the batches after the last index entry. After a
+// crash it scans every segment that reaches the recovery point, checks the checksums, rebuilds the indexes and removes
+// a torn end, of which it keeps a copy beside the log (`KeptFiles`). A damaged batch below the recovery point, or
+// before good ones where a power failure cannot be the cause (`UnsyncedWrites`), is an error, never the end of the log.
 
 package import Basics
 import Bytes
@@ -52,14 +52,14 @@ package struct LogLoader {
     private var scannedEpochs = LeaderEpochs()
     /// Sealed segments that were scanned and are not synced: their files stay open until then.
     private var scannedSegments: [Segment] = []
-    /// The next sync of the log syncs up to this many scanned segments. If there are more, the loader syncs them itself, to bound the
-    /// number of open files.
-    private static let scannedOpenMax = 8
+    /// The next sync of the log syncs up to this many scanned segments. If there are more, the loader syncs them
+    /// itself, to bound the number of open files.
+    private static let maxScannedOpen = 8
     /// The producers at the end of the scanned segments; nil before the first scan.
     private var producers: ProducerStates?
 
-    /// `isClean` says that the last run ended with a clean shutdown. `handles` bounds the number of open files; without it every file
-    /// that was opened stays open.
+    /// `isClean` says that the last run ended with a clean shutdown. `handles` bounds the number of open files; without
+    /// it every file that was opened stays open.
     package init(
         partition: TopicPartition, directory: String, fileSystem: any FileSystem, configuration: LogConfiguration,
         isClean: Bool, recoveryPoint: Offset, unsynced: UnsyncedWrites = .uncertain, handles: SegmentHandles? = nil,
@@ -76,20 +76,21 @@ package struct LogLoader {
         self.unsynced = unsynced
     }
 
-    /// Loads the log. An empty partition directory becomes an empty log that starts at `startOffset`. `highWatermark` is that of the
-    /// checkpoint; nil if it is not known. `mayBeInBucket`: the bucket may have records of the log, also if the directory is empty.
+    /// Loads the log. An empty partition directory becomes an empty log that starts at `startOffset`. `highWatermark`
+    /// is that of the checkpoint; nil if it is not known. `mayBeInBucket`: the bucket may have records of the log, also
+    /// if the directory is empty.
     package mutating func load(
         startOffset: Offset = .zero, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
     ) throws(StorageError) -> PartitionLog {
         var files = try segmentFiles()
         if files.reachesBucket { try removeLocalCopies(&files) }
         if mayBeInBucket, files.logs.isEmpty {
-            try BucketFiles.markUnseen(directory, fileSystem)
-            files.isUnseen = true
+            try BucketFiles.markUnseen(directory, fileSystem: fileSystem)
+            files.needsBucketCheck = true
         }
-        let log = try load(files, startOffset, highWatermark)
+        let log = try load(files, checkpointedStart: startOffset, highWatermark: highWatermark)
         log.readers.withLock { $0.published.reachesBucket = files.reachesBucket }
-        log.lacksBucket.store(files.isUnseen && log.startOffset == log.endOffset, ordering: .relaxed)
+        log.lacksBucket.store(files.needsBucketCheck && log.startOffset == log.endOffset, ordering: .relaxed)
         return log
     }
 
@@ -99,15 +100,15 @@ package struct LogLoader {
             files.reachesBucket = false
             return try remove(BucketFiles.localStartName)
         }
-        let start = try BucketFiles.localStart(in: directory, fileSystem)
+        let start = try BucketFiles.localStart(in: directory, fileSystem: fileSystem)
         guard files.logs.contains(start) else { return }
         for base in files.logs where base < start {
-            for kind in SegmentFileKind.allCases { try remove(SegmentFiles.name(base, kind)) }
+            for kind in SegmentFileKind.allCases { try remove(SegmentFiles.name(base, kind: kind)) }
         }
         files.logs.removeAll { $0 < start }
     }
 
-    private mutating func load(_ found: Found, _ checkpointedStart: Offset, _ highWatermark: Offset?) throws(StorageError)
+    private mutating func load(_ found: Found, checkpointedStart: Offset, highWatermark: Offset?) throws(StorageError)
         -> PartitionLog
     {
         var files = found
@@ -115,23 +116,24 @@ package struct LogLoader {
         let isImpossible = highWatermark.map { checkpointedStart > max($0, recoveryPoint) } ?? false
         var startOffset = isImpossible && files.logs.isEmpty ? .zero : checkpointedStart
         var segments: [Segment] = []
-        let opening = progress.map { OpeningLog(segmentCount: files.logs.count, $0) }
-        // Every segment but the first needs a producer snapshot at its base: without it, deletion of earlier segments loses producers.
+        let opening = progress.map { OpeningLog(segmentCount: files.logs.count, progress: $0) }
+        // Every segment but the first needs a producer snapshot at its base: without it, deletion of earlier segments
+        // loses producers.
         var missing: [(offset: Offset, producers: ProducerStates)] = []
         var tail = LogTail(at: startOffset)
         for (index, base) in files.logs.enumerated() {
             let next = index + 1 < files.logs.count ? files.logs[index + 1] : nil
-            let isTrusted = try isDurable(base, next: next, files)
+            let isTrusted = try isDurable(base, next: next, files: files)
             if !isTrusted, producers == nil {
                 producers = try replayProducers(files.snapshots, segments: segments, end: base)
             }
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) { missing.append((base, producers)) }
-            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files)
+            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files: files)
             segments.append(loaded.segment)
             tail = loaded.tail
             opening?.openedSegment()
             if loaded.isTorn {
-                try keepAside(files.logs[(index + 1)...])
+                try saveDamagedBytes(files.logs[(index + 1)...])
                 break
             }
         }
@@ -140,12 +142,14 @@ package struct LogLoader {
         if tail.endOffset < startOffset {
             guard !isClean || tail.endOffset < recoveryPoint else {
                 throw .malformed(
-                    path: directory, reason: "the log ends at \(tail.endOffset), below its log start offset \(startOffset)")
+                    path: directory,
+                    reason: "the log ends at \(tail.endOffset), below its log start offset \(startOffset)")
             }
-            // A crash lost records up to the log start offset, which were to be deleted. The log begins there, so that no offset gets
-            // another record. The segments are kept under other names, since the checkpoint of the log start offset may be wrong.
-            try keepAside(files.logs.prefix(segments.count))
-            for offset in files.snapshots { try remove(SegmentFiles.name(offset, .producerSnapshot)) }
+            // A crash lost records up to the log start offset, which were to be deleted. The log begins there, so that
+            // no offset gets another record. The segments are kept under other names, since the checkpoint of the log
+            // start offset may be wrong.
+            try saveDamagedBytes(files.logs.prefix(segments.count))
+            for offset in files.snapshots { try remove(SegmentFiles.name(offset, kind: .producerSnapshot)) }
             files.snapshots = []
             segments = []
             producers = ProducerStates()
@@ -185,14 +189,15 @@ package struct LogLoader {
         /// Segments that have a .txnindex file.
         var withAborted: Set<Offset> = []
         /// Which of `BucketFiles` it has.
-        var (reachesBucket, isUnseen) = (false, false)
+        var reachesBucket = false
+        var needsBucketCheck = false
     }
 
     /// Lists the partition directory as it is after interrupted replacements of segments were finished.
     private func recoveredEntries() throws(StorageError) -> [DirectoryEntry] {
         let entries = try fileSystem.storage.entries(directory)
         guard entries.contains(where: { SegmentSwap.mayBeUnfinished($0.name) }) else { return entries }
-        try SegmentSwap.recover(directory, fileSystem)
+        try SegmentSwap.recover(directory, fileSystem: fileSystem)
         return try fileSystem.storage.entries(directory)
     }
 
@@ -201,11 +206,12 @@ package struct LogLoader {
         var found = Found()
         var kinds: [Offset: Set<SegmentFileKind>] = [:]
         for entry in entries where !entry.isDirectory {
-            if entry.name.hasSuffix(SegmentFiles.deletedSuffix) || entry.name.hasSuffix(CheckpointFile.temporarySuffix) {
+            if entry.name.hasSuffix(SegmentFiles.deletedSuffix) || entry.name.hasSuffix(CheckpointFile.temporarySuffix)
+            {
                 try fileSystem.storage.remove(directory + "/" + entry.name)
             }
             if entry.name == BucketFiles.localStartName { found.reachesBucket = true }
-            if entry.name == BucketFiles.unseenName { found.isUnseen = true }
+            if entry.name == BucketFiles.unseenName { found.needsBucketCheck = true }
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             kinds[file.base, default: []].insert(file.kind)
             if file.kind == .producerSnapshot { found.snapshots.append(file.base) }
@@ -222,26 +228,26 @@ package struct LogLoader {
     private mutating func removeOrphans(_ kinds: [Offset: Set<SegmentFileKind>]) throws(StorageError) {
         for (base, present) in kinds.sorted(by: { $0.key < $1.key }) where !present.contains(.log) {
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot && present.contains(kind) {
-                try remove(SegmentFiles.name(base, kind))
+                try remove(SegmentFiles.name(base, kind: kind))
             }
         }
     }
 
     private func createSegment(at base: Offset) throws(StorageError) -> Segment {
-        let file = try fileSystem.storage.open(directory + "/" + SegmentFiles.name(base, .log), .create)
+        let file = try fileSystem.storage.open(directory + "/" + SegmentFiles.name(base, kind: .log), mode: .create)
         return Segment(
             active: file, base: base, directory: directory, fileSystem: fileSystem,
             capacity: configuration.segmentBytes, handles: handles)
     }
 
     /// Renames the segments after a torn end, the last one first, so that an interruption leaves no gap.
-    private mutating func keepAside(_ bases: ArraySlice<Offset>) throws(StorageError) {
+    private mutating func saveDamagedBytes(_ bases: ArraySlice<Offset>) throws(StorageError) {
         for base in bases.reversed() {
-            let path = directory + "/" + SegmentFiles.name(base, .log)
+            let path = directory + "/" + SegmentFiles.name(base, kind: .log)
             recovery.truncatedBytes += try fileSystem.storage.attributes(path)?.size ?? 0
-            recovery.kept.append(try KeptFiles(directory, fileSystem).rename(path))
+            recovery.kept.append(try KeptFiles(directory, fileSystem: fileSystem).rename(path))
             hasRemoved = true
-            for kind in SegmentFileKind.allCases where kind != .log { try remove(SegmentFiles.name(base, kind)) }
+            for kind in SegmentFileKind.allCases where kind != .log { try remove(SegmentFiles.name(base, kind: kind)) }
         }
     }
 
@@ -259,50 +265,54 @@ package struct LogLoader {
         var isTorn = false
     }
 
-    /// Whether a sync or a clean shutdown has made all files of a segment durable. If not, the segment is scanned and its indexes are
-    /// rebuilt.
-    private func isDurable(_ base: Offset, next: Offset?, _ files: Found) throws(StorageError) -> Bool {
+    /// Whether a sync or a clean shutdown has made all files of a segment durable. If not, the segment is scanned and
+    /// its indexes are rebuilt.
+    private func isDurable(_ base: Offset, next: Offset?, files: Found) throws(StorageError) -> Bool {
         // A segment that ends at the recovery point may have been synced while it was active, without its indexes.
         guard isClean || (next.map { $0 < recoveryPoint } ?? false) else { return false }
         guard files.withAborted.contains(base) else { return true }
-        let content = try index(base, .transactionIndex)
+        let content = try index(base, kind: .transactionIndex)
         return (try? TransactionIndex.decode(content)) != nil
     }
 
     private mutating func loadSegment(
-        _ base: Offset, next: Offset?, isDurable: Bool, _ files: Found
+        _ base: Offset, next: Offset?, isDurable: Bool, files: Found
     ) throws(StorageError) -> Loaded {
-        let path = directory + "/" + SegmentFiles.name(base, .log)
+        let path = directory + "/" + SegmentFiles.name(base, kind: .log)
         if isDurable, let next, files.indexed.contains(base) {
             let found = try fileSystem.storage.attributes(path)
             let segment = Segment(
-                sealedAt: found?.size ?? 0, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
+                sealedAt: found?.size ?? 0, base: base,
+                in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
                 handles: handles)
             return Loaded(segment: segment, tail: LogTail(at: next))
         }
-        let (file, size) = try fileSystem.storage.openWithSize(path, .update)
+        let (file, size) = try fileSystem.storage.openWithSize(path, mode: .update)
         var offsets = OffsetIndex()
         var times = TimeIndex()
         // No entry of an index can point into an empty segment.
         if isDurable, files.indexed.contains(base), size > 0 {
-            offsets = OffsetIndex(decoding: try index(base, .offsetIndex))
-            times = TimeIndex(decoding: try index(base, .timeIndex))
+            offsets = OffsetIndex(decoding: try index(base, kind: .offsetIndex))
+            times = TimeIndex(decoding: try index(base, kind: .timeIndex))
         }
         var aborted = isDurable && files.withAborted.contains(base) ? try decodeAborted(base) : []
-        return try scan(file, base: base, size: size, sealedBefore: next, isDurable: isDurable, &offsets, &times, &aborted)
+        return try scan(
+            file, base: base, size: size, sealedBefore: next, isDurable: isDurable, offsets: &offsets, times: &times,
+            aborted: &aborted)
     }
 
-    private func index(_ base: Offset, _ kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
-        try CheckpointFile.content(directory + "/" + SegmentFiles.name(base, kind), fileSystem) ?? .empty
+    private func index(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
+        try CheckpointFile.content(directory + "/" + SegmentFiles.name(base, kind: kind), fileSystem: fileSystem)
+            ?? .empty
     }
 
     /// Reads the batches after the last index entry, or all if there are no indexes.
     private mutating func scan(
         _ file: any File, base: Offset, size: Int, sealedBefore next: Offset?, isDurable: Bool,
-        _ offsets: inout OffsetIndex, _ times: inout TimeIndex, _ aborted: inout [AbortedTransaction]
+        offsets: inout OffsetIndex, times: inout TimeIndex, aborted: inout [AbortedTransaction]
     ) throws(StorageError) -> Loaded {
         var tail = LogTail(at: base)
-        try tail.resume(behind: &offsets, &times, file: file, fileSize: size)
+        try tail.resume(behind: &offsets, times: &times, file: file, fileSize: size)
         let foundSize = tail.segmentSize
         var scanner = SegmentScanner(file, from: foundSize, offset: tail.endOffset, fileSize: size)
         while let batch = try scanner.next() {
@@ -311,7 +321,7 @@ package struct LogLoader {
                     path: file.path, position: tail.segmentSize,
                     reason: "offset \(batch.header.lastOffset) is too far from the segment's base offset")
             }
-            let admission = tail.advance(batch.header, configuration, mayRoll: false)
+            let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
             if let entry = admission.offsetEntry { offsets.append(entry) }
             if let entry = admission.timeEntry { times.append(entry) }
             if batch.header.leaderEpoch > scannedEpochs.latest ?? .none {
@@ -320,11 +330,12 @@ package struct LogLoader {
             if !isDurable, let entry = producers?.record(batch, isReplay: true) { aborted.append(entry) }
         }
         if let cause = scanner.cause {
-            try requireTornEnd(file, at: scanner.position, size: size, offset: tail.endOffset, cause, isSealed: next != nil)
-            try truncateTornEnd(file, at: scanner.position, size: size, offset: tail.endOffset, cause)
+            try requireTornEnd(
+                file, at: scanner.position, size: size, offset: tail.endOffset, cause: cause, isSealed: next != nil)
+            try truncateTornEnd(file, at: scanner.position, size: size, offset: tail.endOffset, cause: cause)
         }
-        // A gap before the next segment, above the recovery point, is the loss of a power failure. Other gaps come from compaction, here
-        // or in the leader's log.
+        // A gap before the next segment, above the recovery point, is the loss of a power failure. Other gaps come from
+        // compaction, here or in the leader's log.
         let hasGap = next.map { $0 > tail.endOffset && tail.endOffset >= recoveryPoint } ?? false
         let isTorn = scanner.cause != nil || (hasGap && !isClean && unsynced == .uncertain)
         let segment = Segment(
@@ -332,12 +343,12 @@ package struct LogLoader {
             capacity: max(configuration.segmentBytes, tail.segmentSize), offsets: offsets, times: times,
             aborted: aborted, foundSize: foundSize, handles: handles)
         if let next, !isTorn {
-            try seal(segment, tail)
+            try seal(segment, tail: tail)
             scannedSegments.append(segment)
             // The next start trusts the files below the recovery point, these indexes among them.
             let isTrusted = isClean || next <= recoveryPoint
             hasRebuilt = hasRebuilt || isTrusted
-            if isTrusted || (handles != nil && scannedSegments.count > LogLoader.scannedOpenMax) { try syncScanned() }
+            if isTrusted || (handles != nil && scannedSegments.count > LogLoader.maxScannedOpen) { try syncScanned() }
         }
         return Loaded(segment: segment, tail: tail, isTorn: isTorn)
     }
@@ -352,38 +363,40 @@ package struct LogLoader {
 
     private func decodeAborted(_ base: Offset) throws(StorageError) -> [AbortedTransaction] {
         // A failed read is an error: without the entries, readers would take aborted records for committed ones.
-        let content = try index(base, .transactionIndex)
+        let content = try index(base, kind: .transactionIndex)
         return (try? TransactionIndex.decode(content)) ?? []
     }
 
-    /// Throws if `cause` is damage and not a torn end: if it lies below the recovery point, or if no killed process can have left it.
-    /// A killed process leaves one incomplete write, with nothing after it.
+    /// Throws if `cause` is damage and not a torn end: if it lies below the recovery point, or if no killed process can
+    /// have left it. A killed process leaves one incomplete write, with nothing after it.
     private func requireTornEnd(
-        _ file: any File, at position: Int, size: Int, offset: Offset, _ cause: DamageCause, isSealed: Bool
+        _ file: any File, at position: Int, size: Int, offset: Offset, cause: DamageCause, isSealed: Bool
     ) throws(StorageError) {
         var isDamage = isClean || offset < recoveryPoint || (isSealed && unsynced != .uncertain)
         if !isDamage, unsynced == .present {
-            isDamage = try BatchSearch.goodBatch(in: file, position + 1..<size, offsets: offset..<Offset(.max)) != nil
+            isDamage =
+                try BatchSearch.goodBatch(in: file, range: position + 1..<size, offsets: offset..<Offset(.max)) != nil
         }
         if isDamage { throw .corrupt(path: file.path, position: position, reason: "offset \(offset): \(cause)") }
     }
 
     private mutating func truncateTornEnd(
-        _ file: any File, at position: Int, size: Int, offset: Offset, _ cause: DamageCause
+        _ file: any File, at position: Int, size: Int, offset: Offset, cause: DamageCause
     ) throws(StorageError) {
         recovery.cause = cause
         recovery.truncatedBytes += size - position
-        let kept = KeptFiles(directory, fileSystem)
-        if let copy = try ifRoom({ () throws(StorageError) in try kept.copy(position..<size, of: file.path) }) {
+        let kept = KeptFiles(directory, fileSystem: fileSystem)
+        if let copy = try ignoringFullDisk({ () throws(StorageError) in try kept.copy(position..<size, of: file.path) })
+        {
             recovery.kept.append(copy)
         }
         try file.storage.truncate(to: position)
         try file.storage.sync()
     }
 
-    private mutating func seal(_ segment: Segment, _ tail: LogTail) throws(StorageError) {
+    private mutating func seal(_ segment: Segment, tail: LogTail) throws(StorageError) {
         segment.setSealedSize(tail.segmentSize)
-        let written: Void? = try ifRoom { () throws(StorageError) in
+        let written: Void? = try ignoringFullDisk { () throws(StorageError) in
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
         }
         guard written == nil else { return segment.seal() }
@@ -392,7 +405,7 @@ package struct LogLoader {
     }
 
     /// Runs `write`. Returns nil if the disk is full: the log can be opened without these files.
-    private func ifRoom<Result>(_ write: () throws(StorageError) -> Result) throws(StorageError) -> Result? {
+    private func ignoringFullDisk<Result>(_ write: () throws(StorageError) -> Result) throws(StorageError) -> Result? {
         do throws(StorageError) {
             return try write()
         } catch {
@@ -404,14 +417,15 @@ package struct LogLoader {
     // MARK: Epochs and producers
 
     /// Returns the leader epochs of the log, and whether `leader-epoch-checkpoint` has just these.
-    private func loadEpochs(start: Offset, end: Offset) throws(StorageError) -> (epochs: LeaderEpochs, areWritten: Bool) {
+    private func loadEpochs(start: Offset, end: Offset) throws(StorageError) -> (epochs: LeaderEpochs, areWritten: Bool)
+    {
         var written: LeaderEpochs?
         do {
-            written = try LeaderEpochs(reading: directory, fileSystem)
+            written = try LeaderEpochs(reading: directory, fileSystem: fileSystem)
         } catch StorageError.malformed {}
         var epochs = written ?? LeaderEpochs()
-        // The file may have epochs of records that were removed: for scanned segments the batches decide. Only an epoch that begins at
-        // the end has no batch.
+        // The file may have epochs of records that were removed: for scanned segments the batches decide. Only an epoch
+        // that begins at the end has no batch.
         let idle = epochs.entries.filter { $0.start == end }
         var scanned = scannedEpochs
         if let first = scanned.entries.first { epochs.truncate(to: first.start) }
@@ -431,8 +445,8 @@ package struct LogLoader {
         return try replayProducers(snapshots, segments: segments, end: end)
     }
 
-    /// Returns the producers at `end`, which is not below the last of `segments`: those of the newest snapshot up to there, and of the
-    /// batches after it.
+    /// Returns the producers at `end`, which is not below the last of `segments`: those of the newest snapshot up to
+    /// there, and of the batches after it.
     private func replayProducers(
         _ snapshots: [Offset], segments: [Segment], end: Offset
     ) throws(StorageError) -> ProducerStates {
@@ -459,8 +473,8 @@ package struct LogLoader {
         _ snapshots: [Offset], upTo end: Offset
     ) throws(StorageError) -> (states: ProducerStates, offset: Offset) {
         for offset in snapshots.reversed() where offset <= end {
-            let path = directory + "/" + SegmentFiles.name(offset, .producerSnapshot)
-            guard let content = try CheckpointFile.content(path, fileSystem),
+            let path = directory + "/" + SegmentFiles.name(offset, kind: .producerSnapshot)
+            guard let content = try CheckpointFile.content(path, fileSystem: fileSystem),
                 let states = try? ProducerSnapshot.decode(content)
             else { continue }
             return (states, offset)
@@ -474,7 +488,7 @@ package struct LogLoader {
     ) throws(StorageError) {
         let kept = Set(segments.map(\.base) + [snapshots.last { $0 <= end }].compactMap(\.self))
         for offset in snapshots where !kept.contains(offset) {
-            try remove(SegmentFiles.name(offset, .producerSnapshot))
+            try remove(SegmentFiles.name(offset, kind: .producerSnapshot))
         }
     }
 }

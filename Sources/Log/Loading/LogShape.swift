@@ -1,7 +1,8 @@
 // The shape of a log: its start, its end, and a digest of its segments and its last batch.
 //
-// A clean shutdown writes the shapes of all logs of a log directory to `log-inventory`, and the next start compares them. The shape
-// differs if a segment is missing, or if the directory was replaced by an older copy or by that of another log.
+// A clean shutdown writes the shapes of all logs of a log directory to `log-inventory`, and the next start compares
+// them. The shape differs if a segment is missing, or if the directory was replaced by an older copy or by that of
+// another log.
 //
 //     0
 //     2
@@ -43,13 +44,14 @@ package struct LogShape: Hashable, Sendable {
 
 extension PartitionLog {
     package var shape: LogShape {
-        let (view, last) = (view, writer.withLock { $0.tail.lastChecksum })
+        let view = view
+        let last = writer.withLock { $0.tail.lastChecksum }
         let segments = view.segments.indices.map { (view.segments[$0].base, view.size(of: $0)) }
         return LogShape(segments, end: view.end, lastChecksum: last)
     }
 }
 
-extension LogFolder {
+extension LogDirectory {
     static let inventoryName = "log-inventory"
 
     /// Writes the shapes of all logs at the clean shutdown with `brokerEpoch`.
@@ -57,19 +59,20 @@ extension LogFolder {
         let lines = shapes.sorted { $0.key < $1.key }.map { id, shape in
             "\(id.topic) \(id.partition) \(brokerEpoch) \(shape.start) \(shape.end) \(shape.digest)"
         }
-        try CheckpointFile.write(lines, to: LogFolder.inventoryName, in: path, fileSystem)
+        try CheckpointFile.write(lines, to: LogDirectory.inventoryName, in: path, fileSystem: fileSystem)
     }
 
     /// Reads the shapes of the clean shutdown with `brokerEpoch`; nil if there is no file, or one of another shutdown.
     static func readInventory(
-        _ path: String, brokerEpoch epoch: Int64, _ fileSystem: any FileSystem
+        _ path: String, brokerEpoch epoch: Int64, fileSystem: any FileSystem
     ) throws(StorageError) -> [TopicPartition: LogShape]? {
-        let file = path + "/" + LogFolder.inventoryName
-        guard let lines = try CheckpointFile.read(file, fieldCount: 6, fileSystem) else { return nil }
+        let file = path + "/" + LogDirectory.inventoryName
+        guard let lines = try CheckpointFile.read(file, fieldCount: 6, fileSystem: fileSystem) else { return nil }
         var shapes: [TopicPartition: LogShape] = [:]
         for line in lines {
             guard let partition = Int32(line[1]), let stop = Int64(line[2]), let start = Int64(line[3]), start >= 0,
-                let end = Int64(line[4]), end >= start, SegmentFiles.bases.contains(Offset(end)), let digest = UInt64(line[5])
+                let end = Int64(line[4]), end >= start, SegmentFiles.bases.contains(Offset(end)),
+                let digest = UInt64(line[5])
             else { throw .malformed(path: file, reason: "has an entry that is no shape of a log") }
             guard stop == epoch else { return nil }
             let shape = LogShape(start: Offset(start), end: Offset(end), digest: digest)

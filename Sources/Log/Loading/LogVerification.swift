@@ -1,8 +1,8 @@
-// Verification of the metadata log before it is loaded. Each of its records was synced before it was acknowledged, and its offsets
-// have no gaps.
+// Verification of the metadata log before it is loaded. Each of its records was synced before it was acknowledged, and
+// its offsets have no gaps.
 //
-// Rule: only records that were never known to be synced may be removed, and only at the end. A damaged batch below the recovery
-// point, or before a good one, is an error with its position, and the log stays unchanged.
+// Rule: only records that were never known to be synced may be removed, and only at the end. A damaged batch below the
+// recovery point, or before a good one, is an error with its position, and the log stays unchanged.
 
 package import Basics
 import Bytes
@@ -26,20 +26,20 @@ package struct LogVerification {
     private let recoveryPoint: Offset
     private let isClean: Bool
     private let epochs: LeaderEpochs
-    private let epochMax: LeaderEpoch
+    private let maxEpoch: LeaderEpoch
 
-    /// With `isClean` all records were synced, otherwise those below `recoveryPoint`. No leader with an epoch above `epochMax` has
-    /// written.
+    /// With `isClean` all records were synced, otherwise those below `recoveryPoint`. No leader with an epoch above
+    /// `maxEpoch` has written.
     package init(
-        directory: String, fileSystem: any FileSystem, recoveryPoint: Offset, isClean: Bool, epochMax: LeaderEpoch
+        directory: String, fileSystem: any FileSystem, recoveryPoint: Offset, isClean: Bool, maxEpoch: LeaderEpoch
     ) throws(StorageError) {
         self.directory = directory
         self.fileSystem = fileSystem
         self.recoveryPoint = recoveryPoint
         self.isClean = isClean
-        self.epochMax = epochMax
+        self.maxEpoch = maxEpoch
         do {
-            epochs = try LeaderEpochs(reading: directory, fileSystem) ?? LeaderEpochs()
+            epochs = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         } catch StorageError.malformed {
             // The loader rebuilds it from the batches.
             epochs = LeaderEpochs()
@@ -48,7 +48,7 @@ package struct LogVerification {
 
     /// The base offsets of the segments in a partition directory, ascending.
     package static func segments(
-        in directory: String, _ fileSystem: any FileSystem
+        in directory: String, fileSystem: any FileSystem
     ) throws(StorageError) -> [Offset] {
         try fileSystem.storage.entries(directory).compactMap { SegmentFiles.parse($0.name) }
             .filter { $0.kind == .log }.map(\.base).sorted()
@@ -56,11 +56,11 @@ package struct LogVerification {
 
     /// Reads every segment. Removes a torn end that was never synced. Throws `.corrupt` at any other damage.
     package func run() throws(StorageError) -> Truncation? {
-        let bases = try LogVerification.segments(in: directory, fileSystem)
+        let bases = try LogVerification.segments(in: directory, fileSystem: fileSystem)
         guard var end = bases.first else { return nil }
         for (index, base) in bases.enumerated() {
-            let path = directory + "/" + SegmentFiles.name(base, .log)
-            let (file, size) = try fileSystem.storage.openWithSize(path, .update)
+            let path = directory + "/" + SegmentFiles.name(base, kind: .log)
+            let (file, size) = try fileSystem.storage.openWithSize(path, mode: .update)
             let found =
                 base == end
                 ? try scan(file, from: base, size: size) : Scan(position: 0, end: end, cause: .badOffset(base))
@@ -105,8 +105,8 @@ package struct LogVerification {
 
     /// An epoch is written to the file before its first record. Epochs below the log start offset may be missing.
     private func isPossible(_ epoch: LeaderEpoch, at offset: Offset) -> Bool {
-        guard let known = epochs.epoch(at: offset) else { return epoch <= epochs.entries.first?.epoch ?? epochMax }
-        return epoch == known || (epoch > epochs.latest ?? .none && epoch <= epochMax)
+        guard let known = epochs.epoch(at: offset) else { return epoch <= epochs.entries.first?.epoch ?? maxEpoch }
+        return epoch == known || (epoch > epochs.latest ?? .none && epoch <= maxEpoch)
     }
 
     private func truncation(
@@ -115,18 +115,20 @@ package struct LogVerification {
         let place = "offset \(cut.offset): \(cut.cause)"
         if isClean || cut.offset < recoveryPoint {
             let end =
-                isClean ? "the last shutdown was clean, so all records were durable" : "the log was durable below \(recoveryPoint)"
+                isClean
+                ? "the last shutdown was clean, so all records were durable"
+                : "the log was durable below \(recoveryPoint)"
             throw .corrupt(path: cut.path, position: cut.position, reason: "\(place); \(end)")
         }
         let offsets = cut.offset..<Offset(.max)
-        if let next = try BatchSearch.goodBatch(in: file, cut.position + 1..<size, offsets: offsets) {
+        if let next = try BatchSearch.goodBatch(in: file, range: cut.position + 1..<size, offsets: offsets) {
             throw .corrupt(
                 path: cut.path, position: cut.position, reason: "\(place); a good batch follows at byte \(next)")
         }
         for base in later {
-            let path = directory + "/" + SegmentFiles.name(base, .log)
+            let path = directory + "/" + SegmentFiles.name(base, kind: .log)
             let (file, size) = try fileSystem.storage.openWithSize(path)
-            guard try BatchSearch.goodBatch(in: file, 0..<size, offsets: offsets) == nil else {
+            guard try BatchSearch.goodBatch(in: file, range: 0..<size, offsets: offsets) == nil else {
                 throw .corrupt(
                     path: cut.path, position: cut.position, reason: "\(place); good batches follow in \(path)")
             }

@@ -1,5 +1,5 @@
-// Records that a log had before and lacks now. A file in the partition directory lists them until another replica has provided
-// them:
+// Records that a log had before and lacks now. A file in the partition directory lists them until another replica has
+// provided them:
 //
 //     0
 //     1
@@ -52,34 +52,38 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
     // MARK: File
 
     /// Reads the file in `directory`; nil if there is none. Throws `.malformed` if it cannot be read.
-    package init?(reading directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package init?(reading directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + MissingRecords.fileName
-        let lines = try CheckpointFile.read(path, fieldCount: 3, fileSystem)
+        let lines = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem)
         var ranges: [Range<Offset>] = []
         var state = State.found
         for line in lines ?? [] {
-            guard let from = Int64(line[0]), let to = Int64(line[1]), from >= ranges.last?.upperBound.rawValue ?? 0, from <= to,
+            guard let from = Int64(line[0]), let to = Int64(line[1]), from >= ranges.last?.upperBound.rawValue ?? 0,
+                from <= to,
                 SegmentFiles.bases.contains(Offset(to)), let known = Int(line[2]).flatMap(State.init)
-            else { throw .malformed(path: path, reason: "an entry is no range of offsets, or not behind the one before") }
+            else {
+                throw .malformed(path: path, reason: "an entry is no range of offsets, or not behind the one before")
+            }
             ranges.append(Offset(from)..<Offset(to))
             state = known
         }
         self.init(ranges, state: state)
     }
 
-    package func write(to directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package func write(to directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let lines = ranges.map { "\($0.lowerBound) \($0.upperBound) \(state.rawValue)" }
-        try CheckpointFile.write(lines, to: MissingRecords.fileName, in: directory, fileSystem)
+        try CheckpointFile.write(lines, to: MissingRecords.fileName, in: directory, fileSystem: fileSystem)
     }
 
     /// Renames a file that cannot be read. Returns its new path.
-    package static func keepUnreadable(in directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> String {
-        let kept = try KeptFiles(directory, fileSystem).rename(directory + "/" + fileName)
+    package static func keepUnreadable(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> String
+    {
+        let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(directory + "/" + fileName)
         try fileSystem.storage.syncDirectory(directory)
         return kept
     }
 
-    package static func forget(in directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    package static func forget(in directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + fileName
         try fileSystem.storage.removeIfPresent(path)
     }

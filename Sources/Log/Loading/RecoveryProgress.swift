@@ -25,7 +25,7 @@ package final class OpeningLog {
     private let progress: RecoveryProgress
     private var segmentsLeft: Int
 
-    package init(segmentCount: Int, _ progress: RecoveryProgress) {
+    package init(segmentCount: Int, progress: RecoveryProgress) {
         self.progress = progress
         segmentsLeft = segmentCount
         progress.addSegments(segmentCount)

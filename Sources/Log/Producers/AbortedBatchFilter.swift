@@ -1,5 +1,5 @@
-// The transactions in a log that is being compacted (KIP-98): which batches belong to an aborted one, and which markers still have records
-// of their transaction before them.
+// The transactions in a log that is being compacted (KIP-98): which batches belong to an aborted one, and which markers
+// still have records of their transaction before them.
 
 import Basics
 package import Records
@@ -23,7 +23,8 @@ package struct AbortedBatchFilter: Sendable {
         coming = transactions.sorted { ($0.firstOffset, $0.lastOffset) > ($1.firstOffset, $1.lastOffset) }
     }
 
-    /// Returns whether `batch` has records of an aborted transaction, or a marker whose transaction has no records before it.
+    /// Returns whether `batch` has records of an aborted transaction, or a marker whose transaction has no records
+    /// before it.
     package mutating func discards(_ batch: RecordBatch) -> Bool {
         while let next = coming.last, next.firstOffset <= batch.header.lastOffset {
             coming.removeLast()

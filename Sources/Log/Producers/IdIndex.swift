@@ -1,5 +1,5 @@
-// Which values of the header `martlet-id` a log has got lately. The index learns them from the log alone, so it is the same after a restart
-// and at a new leader, and a batch that was refused leaves nothing in it.
+// Which values of the header `martlet-id` a log has got lately. The index learns them from the log alone, so it is the
+// same after a restart and at a new leader, and a batch that was refused leaves nothing in it.
 //
 // Rule: the id of a transaction's record counts when the marker has committed it.
 
@@ -12,13 +12,14 @@ package struct IdIndex: Sendable {
     package static let idHeader = "martlet-id"
     /// When the leader got a record whose timestamp does not tell, in milliseconds.
     package static let seenHeader = "martlet-seen-at"
-    package static let countMax = 1_000_000
-    /// A new index goes back in the log by steps: over no more than `depthMax` offsets, and no more than `gapMax` without an id.
-    private static let depthMax: Int64 = 10_000_000
-    private static let gapMax: Int64 = 1_000_000
+    package static let maxCount = 1_000_000
+    /// A new index goes back in the log by steps: over no more than `maxDepth` offsets, and no more than `maxGap`
+    /// without an id.
+    private static let maxDepth: Int64 = 10_000_000
+    private static let maxGap: Int64 = 1_000_000
     private static let step: Int64 = 10_000
     /// The default of `transaction.max.timeout.ms`.
-    private static let transactionMax: Int64 = 900_000
+    private static let maxTransaction: Int64 = 900_000
 
     package enum Finding: Hashable, Sendable {
         case new
@@ -30,7 +31,7 @@ package struct IdIndex: Sendable {
     private let window: Int64
     private let hash: SipHash
     private var ids: RecentIds
-    /// The ids in open transactions with their producers, and by their producers. At most `countMax`.
+    /// The ids in open transactions with their producers, and by their producers. At most `maxCount`.
     private var owners: [SipHash.Digest: Int64] = [:]
     private var owned: [Int64: [SipHash.Digest]] = [:]
     /// The log is read up to here; nil at first.
@@ -39,12 +40,14 @@ package struct IdIndex: Sendable {
     package var lostCount = 0
 
     /// `window` is in milliseconds.
-    package init(window: Int64, hash: SipHash, countMax: Int = IdIndex.countMax) {
-        (self.window, self.hash, ids) = (window, hash, RecentIds(countMax: countMax))
+    package init(window: Int64, hash: SipHash, maxCount: Int = IdIndex.maxCount) {
+        self.window = window
+        self.hash = hash
+        ids = RecentIds(maxCount: maxCount)
     }
 
     /// A timestamp tells when its record came if it differs by no more milliseconds.
-    private var skewMax: Int64 { min(max(window / 10, 1000), 60_000) }
+    private var maxSkew: Int64 { min(max(window / 10, 1000), 60_000) }
 
     /// Nil for a record without an id.
     package func digest(of record: Record) -> SipHash.Digest? {
@@ -58,7 +61,7 @@ package struct IdIndex: Sendable {
 
     /// Whether a record that comes now needs `seenHeader`. One that a program has copied may have an old one.
     package func needsTime(_ record: Record, at now: Timestamp) -> Bool {
-        !(now.milliseconds - skewMax...now.milliseconds + skewMax).contains(record.timestamp.milliseconds)
+        !(now.milliseconds - maxSkew...now.milliseconds + maxSkew).contains(record.timestamp.milliseconds)
             || record.header(IdIndex.seenHeader) != nil
     }
 
@@ -68,7 +71,7 @@ package struct IdIndex: Sendable {
             return min(limit, Timestamp(milliseconds: time))
         }
         let own = min(limit, record.timestamp).milliseconds
-        return min(limit, Timestamp(milliseconds: record.isLogAppendTime ? own : own + skewMax))
+        return min(limit, Timestamp(milliseconds: record.isLogAppendTime ? own : own + maxSkew))
     }
 
     // MARK: Reading
@@ -77,11 +80,11 @@ package struct IdIndex: Sendable {
     package mutating func follow(_ log: PartitionLog, arrival: Timestamp?, now: Timestamp) throws(StorageError) {
         let oldest = Timestamp(milliseconds: now.milliseconds - window)
         ids.forget(through: oldest)
-        if end == nil { end = try firstOffset(in: log, after: oldest, now) }
+        if end == nil { end = try firstOffset(in: log, after: oldest, now: now) }
         var next = max(end ?? .zero, log.localStartOffset)
         while next < log.endOffset {
             let limit = if let arrival { arrival } else { min(now, try log.lastChange(at: next)) }
-            let batches = try IdIndex.read(log, &next)
+            let batches = try IdIndex.read(log, next: &next)
             for batch in batches { add(batch, after: oldest, atMost: limit, isExact: arrival != nil) }
             end = next
         }
@@ -91,7 +94,8 @@ package struct IdIndex: Sendable {
     private mutating func add(_ batch: RecordBatch, after oldest: Timestamp, atMost limit: Timestamp, isExact: Bool) {
         let producer = batch.header.producerId
         guard !batch.header.isControl else {
-            let (isCommit, when) = (TransactionMarker(batch)?.isCommit ?? false, min(limit, batch.header.maxTimestamp))
+            let isCommit = TransactionMarker(batch)?.isCommit ?? false
+            let when = min(limit, batch.header.maxTimestamp)
             for digest in owned.removeValue(forKey: producer) ?? [] {
                 owners[digest] = nil
                 if isCommit, when > oldest, ids.add(digest, at: when) { lostCount += 1 }
@@ -101,10 +105,12 @@ package struct IdIndex: Sendable {
         _ = try? batch.selectRecords { record, _ in
             guard let digest = digest(of: record) else { return false }
             if !batch.header.isTransactional {
-                if case let when = isExact ? limit : arrival(of: record, atMost: limit), when > oldest, ids.add(digest, at: when) {
+                if case let when = isExact ? limit : arrival(of: record, atMost: limit), when > oldest,
+                    ids.add(digest, at: when)
+                {
                     lostCount += 1
                 }
-            } else if owners.count < IdIndex.countMax {
+            } else if owners.count < IdIndex.maxCount {
                 owners[digest] = producer
                 owned[producer, default: []].append(digest)
             } else {
@@ -115,21 +121,30 @@ package struct IdIndex: Sendable {
     }
 
     /// Goes back from the end of the log until the ids are too old, or too many.
-    private func firstOffset(in log: PartitionLog, after start: Timestamp, _ now: Timestamp) throws(StorageError) -> Offset {
-        let lowest = max(log.localStartOffset, log.endOffset + -IdIndex.depthMax)
-        var (first, firstWithIds, count, oldest) = (log.endOffset, log.endOffset, 0, start)
-        while first > lowest, count < IdIndex.countMax, firstWithIds - first < IdIndex.gapMax,
+    private func firstOffset(in log: PartitionLog, after start: Timestamp, now: Timestamp) throws(StorageError)
+        -> Offset
+    {
+        let lowest = max(log.localStartOffset, log.endOffset + -IdIndex.maxDepth)
+        var first = log.endOffset
+        var firstWithIds = log.endOffset
+        var count = 0
+        var oldest = start
+        while first > lowest, count < IdIndex.maxCount, firstWithIds - first < IdIndex.maxGap,
             case let limit = min(now, try log.lastChange(at: first + -1)), limit > oldest
         {
             let range = max(lowest, first + -IdIndex.step)..<first
-            var (next, newest) = (range.lowerBound, Timestamp?.none)
+            var next = range.lowerBound
+            var newest: Timestamp?
             while next < first {
-                for batch in try IdIndex.read(log, &next) where range.contains(batch.header.baseOffset) {
+                for batch in try IdIndex.read(log, next: &next) where range.contains(batch.header.baseOffset) {
                     // The ids of a transaction count from its end.
-                    if batch.header.isControl { oldest = Timestamp(milliseconds: start.milliseconds - IdIndex.transactionMax) }
+                    if batch.header.isControl {
+                        oldest = Timestamp(milliseconds: start.milliseconds - IdIndex.maxTransaction)
+                    }
                     _ = try? batch.selectRecords { record, _ in
                         guard record.header(IdIndex.idHeader) != nil else { return false }
-                        (count, newest) = (count + 1, max(newest ?? .none, arrival(of: record, atMost: limit)))
+                        count += 1
+                        newest = max(newest ?? .none, arrival(of: record, atMost: limit))
                         return false
                     }
                 }
@@ -142,11 +157,13 @@ package struct IdIndex: Sendable {
         return min(firstWithIds, log.firstUnstableOffset ?? firstWithIds)
     }
 
-    /// Returns batches of one segment from `next` on, and moves `next` behind them. Damaged and deleted records have no ids.
-    private static func read(_ log: PartitionLog, _ next: inout Offset) throws(StorageError) -> [RecordBatch] {
+    /// Returns batches of one segment from `next` on, and moves `next` behind them. Damaged and deleted records have no
+    /// ids.
+    private static func read(_ log: PartitionLog, next: inout Offset) throws(StorageError) -> [RecordBatch] {
         let found: [LoggedBatch]
         do throws(LogReadError) {
-            found = try log.batches(from: next, limit: log.endOffset, recordsMax: Int(step), bytesMax: 1 << 20, .mayBlock)
+            found = try log.batches(
+                from: next, limit: log.endOffset, maxRecords: Int(step), maxBytes: 1 << 20, wait: .mayBlock)
         } catch {
             if case .storage(let error) = error, case .file = error { throw error }
             if case .storage(.closed) = error { throw .closed }

@@ -5,8 +5,8 @@
 //     entry:  producer id int64 | epoch int16 | last sequence int32 | last offset int64 | offset delta int32
 //             | timestamp int64 | coordinator epoch int32 | first offset of the open transaction int64
 //
-// The file has only the last batch of each producer. If it is incomplete or damaged, the loader ignores it and reads the producers from the
-// batches.
+// The file has only the last batch of each producer. If it is incomplete or damaged, the loader ignores it and reads
+// the producers from the batches.
 
 package import Basics
 package import Bytes
@@ -67,7 +67,8 @@ package enum ProducerSnapshot {
             guard delta >= 0, lastOffset.rawValue < .max - Int64(Int32.max) else {
                 throw reader.failure(.invalidValue("offsets"), "lastOffset")
             }
-            let first = lastSequence < 0 ? -1 : Int32(truncatingIfNeeded: (Int64(lastSequence) - Int64(delta)) & 0x7fff_ffff)
+            let first =
+                lastSequence < 0 ? -1 : Int32(truncatingIfNeeded: (Int64(lastSequence) - Int64(delta)) & 0x7fff_ffff)
             producer.batches = [
                 ProducerStates.Batch(
                     firstSequence: first, lastSequence: lastSequence, lastOffset: lastOffset, offsetDelta: delta,
@@ -79,10 +80,10 @@ package enum ProducerSnapshot {
 
     /// Writes the snapshot of `states` at `offset` and syncs it: the next start trusts it below the recovery point.
     package static func write(
-        _ states: ProducerStates, at offset: Offset, to directory: String, _ fileSystem: any FileSystem
+        _ states: ProducerStates, at offset: Offset, to directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
-        let path = directory + "/" + SegmentFiles.name(offset, .producerSnapshot)
-        let file = try fileSystem.storage.open(path, .replace)
+        let path = directory + "/" + SegmentFiles.name(offset, kind: .producerSnapshot)
+        let file = try fileSystem.storage.open(path, mode: .replace)
         try file.storage.write([encode(states)], at: 0)
         try file.storage.sync()
     }

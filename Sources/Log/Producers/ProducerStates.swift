@@ -1,6 +1,6 @@
-// The state of the producers of a log (KIP-98): the epoch and the last five batches of each, by which the broker recognises duplicates and
-// missing batches; and the transactions that are open, or whose marker is not committed: readers of committed records stop before the
-// first of them.
+// The state of the producers of a log (KIP-98): the epoch and the last five batches of each, by which the broker
+// recognises duplicates and missing batches; and the transactions that are open, or whose marker is not committed:
+// readers of committed records stop before the first of them.
 
 package import Basics
 package import Records
@@ -8,7 +8,7 @@ package import Records
 /// The producers of one partition, as a plain value.
 package struct ProducerStates: Sendable {
     /// The number of batches that are remembered for each producer. A client has no more in flight.
-    package static let rememberedBatchesMax = 5
+    package static let maxRememberedBatches = 5
 
     package struct Batch: Hashable, Sendable {
         package var firstSequence: Int32
@@ -23,7 +23,7 @@ package struct ProducerStates: Sendable {
     package struct Producer: Hashable, Sendable {
         /// The highest epoch of its batches and markers: `record` only raises it.
         package var epoch: Int16
-        /// The last batches, in the order of the log: `batches.count <= rememberedBatchesMax`.
+        /// The last batches, in the order of the log: `batches.count <= maxRememberedBatches`.
         package var batches: [Batch] = []
         /// That of the last marker; -1 without one. A leader appends no marker with a lower one.
         package var coordinatorEpoch: Int32 = -1
@@ -31,11 +31,13 @@ package struct ProducerStates: Sendable {
         package var transactionStart: Offset = .none
         /// Timestamp of the last batch.
         package var lastTimestamp: Timestamp = .none
-        /// The time of the first `expire` after the last batch: an active producer with old timestamps does not expire. Nil if there was no
-        /// `expire` since, `Timestamp.none` if the last batch is from before the start of this process.
+        /// The time of the first `expire` after the last batch: an active producer with old timestamps does not expire.
+        /// Nil if there was no `expire` since, `Timestamp.none` if the last batch is from before the start of this
+        /// process.
         package var lastSeen: Timestamp? = Timestamp.none
 
-        /// Whether the log has a batch with this sequence number, or a later one. The numbers wrap, so half of them count as later.
+        /// Whether the log has a batch with this sequence number, or a later one. The numbers wrap, so half of them
+        /// count as later.
         func hasPassed(_ sequence: Int32) -> Bool {
             guard sequence >= 0, let last = batches.last?.lastSequence, last >= 0 else { return false }
             return (last &- sequence) & .max <= .max / 2
@@ -98,15 +100,16 @@ package struct ProducerStates: Sendable {
         if header.producerEpoch < producer.epoch { return .fencedEpoch }
         if header.isControl { return verdict(onMarker: batch, of: producer, from: origin) }
         if case .waitingLog = origin {
-            return producer.batches.last.flatMap { producer.hasPassed(header.baseSequence) ? .duplicate($0) : nil } ?? .append
+            return producer.batches.last.flatMap { producer.hasPassed(header.baseSequence) ? .duplicate($0) : nil }
+                ?? .append
         }
         let hasSequence = if case .coordinator = origin { false } else { header.baseSequence >= 0 }
         if hasSequence, let rejection = rejection(of: header, from: producer) { return rejection }
         return producer.transactionStart != .none && !header.isTransactional ? .transactionIsOpen : .append
     }
 
-    /// In the newer protocol a marker has the next epoch (KIP-1228). With the present one it is a repeated marker, whose transaction has
-    /// ended.
+    /// In the newer protocol a marker has the next epoch (KIP-1228). With the present one it is a repeated marker,
+    /// whose transaction has ended.
     private func verdict(onMarker batch: RecordBatch, of producer: Producer, from origin: AppendOrigin) -> Verdict {
         if case .marker(2...) = origin, batch.header.producerEpoch == producer.epoch, producer.epoch < .max,
             producer.transactionStart != .none
@@ -117,8 +120,9 @@ package struct ProducerStates: Sendable {
         return (marker?.coordinatorEpoch ?? .max) < producer.coordinatorEpoch ? .fencedCoordinator : .append
     }
 
-    /// Whether a batch is the next of its producer, so that the log has each sequence number of an epoch once, and in order. True for
-    /// a batch that no client has sent or that has no sequence number, and for a producer that is not known.
+    /// Whether a batch is the next of its producer, so that the log has each sequence number of an epoch once, and in
+    /// order. True for a batch that no client has sent or that has no sequence number, and for a producer that is not
+    /// known.
     func isInSequence(_ header: BatchHeader, from origin: AppendOrigin) -> Bool {
         guard case .producer = origin, header.hasProducerId, !header.isControl, header.baseSequence >= 0,
             let producer = producers[header.producerId]
@@ -126,7 +130,8 @@ package struct ProducerStates: Sendable {
         guard header.producerEpoch == producer.epoch else {
             return header.producerEpoch > producer.epoch && header.baseSequence == 0
         }
-        return header.baseSequence == max(0, BatchHeader.sequence(producer.batches.last?.lastSequence ?? -1, advancedBy: 1))
+        return header.baseSequence
+            == max(0, BatchHeader.sequence(producer.batches.last?.lastSequence ?? -1, advancedBy: 1))
     }
 
     /// Whether a transaction of the producer is open in this epoch.
@@ -148,8 +153,8 @@ package struct ProducerStates: Sendable {
 
     // MARK: Changes
 
-    /// Records a batch of the log, with its final offset. `isReplay` says that it was there when this process began. Returns the transaction
-    /// that the batch aborts.
+    /// Records a batch of the log, with its final offset. `isReplay` says that it was there when this process began.
+    /// Returns the transaction that the batch aborts.
     @discardableResult
     package mutating func record(_ batch: RecordBatch, isReplay: Bool = false) -> AbortedTransaction? {
         let header = batch.header
@@ -166,20 +171,20 @@ package struct ProducerStates: Sendable {
         producer.lastSeen = isReplay ? Timestamp.none : nil
         var aborted: AbortedTransaction?
         if let marker {
-            aborted = end(&producer, header, marker)
+            aborted = end(&producer, header: header, marker: marker)
         } else {
-            recordData(&producer, header)
+            recordData(&producer, header: header)
         }
         producers[header.producerId] = producer
         return aborted
     }
 
-    private mutating func recordData(_ producer: inout Producer, _ header: BatchHeader) {
+    private mutating func recordData(_ producer: inout Producer, header: BatchHeader) {
         if header.isTransactional, producer.transactionStart == .none {
             producer.transactionStart = header.baseOffset
             transactions.append(Transaction(producerId: header.producerId, firstOffset: header.baseOffset))
         }
-        if producer.batches.count == ProducerStates.rememberedBatchesMax { producer.batches.removeFirst() }
+        if producer.batches.count == ProducerStates.maxRememberedBatches { producer.batches.removeFirst() }
         producer.batches.append(
             Batch(
                 firstSequence: header.baseSequence, lastSequence: header.lastSequence, lastOffset: header.lastOffset,
@@ -188,7 +193,7 @@ package struct ProducerStates: Sendable {
 
     /// Ends the open transaction of `producer`, if there is one. Returns it if it was aborted.
     private mutating func end(
-        _ producer: inout Producer, _ header: BatchHeader, _ marker: TransactionMarker
+        _ producer: inout Producer, header: BatchHeader, marker: TransactionMarker
     ) -> AbortedTransaction? {
         producer.coordinatorEpoch = marker.coordinatorEpoch
         let start = producer.transactionStart
@@ -212,7 +217,7 @@ package struct ProducerStates: Sendable {
     }
 
     /// Undoes `record` for the batches from `end` on. `replaced` has the earlier states of their producers.
-    mutating func rollBack(to end: Offset, _ replaced: [(id: Int64, state: Producer?)]) {
+    mutating func rollBack(to end: Offset, replaced: [(id: Int64, state: Producer?)]) {
         for (id, state) in replaced.reversed() { producers[id] = state }
         transactions.removeAll { $0.firstOffset >= end }
         for index in transactions.indices where transactions[index].lastOffset >= end {

@@ -1,5 +1,5 @@
-// The ids of the last records of a partition, each with the time at which it came. An id takes 32 bytes: its digest and its time in a ring,
-// and two slots of a table with linear probing.
+// The ids of the last records of a partition, each with the time at which it came. An id takes 32 bytes: its digest and
+// its time in a ring, and two slots of a table with linear probing.
 
 package import Basics
 
@@ -9,7 +9,7 @@ package struct RecentIds: Sendable {
         var time: Timestamp
     }
 
-    private let countMax: Int
+    private let maxCount: Int
     /// In the order of their coming, from `first` on. Its size is a power of two.
     private var ring: [Entry] = []
     private var first = 0
@@ -17,7 +17,7 @@ package struct RecentIds: Sendable {
     /// 0, or 1 and the place in the ring of the newest entry with some digest. At most half of the slots are used.
     private var slots: [UInt32] = []
 
-    package init(countMax: Int) { self.countMax = countMax }
+    package init(maxCount: Int) { self.maxCount = maxCount }
 
     /// When the id came last; nil if it is not known.
     package func time(of digest: SipHash.Digest) -> Timestamp? {
@@ -27,7 +27,7 @@ package struct RecentIds: Sendable {
 
     /// Returns whether the oldest id had to go for it.
     package mutating func add(_ digest: SipHash.Digest, at time: Timestamp) -> Bool {
-        let isFull = count == countMax
+        let isFull = count == maxCount
         if isFull { removeFirst() }
         if count == ring.count { resize(max(16, 2 * count)) }
         append(Entry(digest: digest, time: time))
@@ -59,16 +59,19 @@ package struct RecentIds: Sendable {
     private mutating func removeFirst() {
         // The id may have come again.
         if case let index = slot(of: ring[first].digest), Int(slots[index]) == first + 1 { free(index) }
-        (first, count) = ((first + 1) & (ring.count - 1), count - 1)
+        first = (first + 1) & (ring.count - 1)
+        count -= 1
     }
 
     /// Empties a slot, and moves back those behind it that a search would not reach any more.
     private mutating func free(_ index: Int) {
         let mask = slots.count - 1
-        var (free, next) = (index, (index + 1) & mask)
+        var free = index
+        var next = (index + 1) & mask
         while slots[next] > 0 {
             if (next - home(of: ring[Int(slots[next]) - 1].digest)) & mask >= (next - free) & mask {
-                (slots[free], free) = (slots[next], next)
+                slots[free] = slots[next]
+                free = next
             }
             next = (next + 1) & mask
         }
@@ -76,9 +79,13 @@ package struct RecentIds: Sendable {
     }
 
     private mutating func resize(_ size: Int) {
-        let (old, start, oldCount) = (ring, first, count)
+        let old = ring
+        let start = first
+        let oldCount = count
         ring = Array(repeating: Entry(digest: SipHash.Digest(first: 0, second: 0), time: .none), count: size)
-        (slots, first, count) = (Array(repeating: 0, count: 2 * size), 0, 0)
+        slots = Array(repeating: 0, count: 2 * size)
+        first = 0
+        count = 0
         for index in 0..<oldCount { append(old[(start + index) & (old.count - 1)]) }
     }
 }

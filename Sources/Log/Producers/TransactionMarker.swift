@@ -50,7 +50,8 @@ extension RecordBatch {
     /// The control batch that ends the transaction of a producer.
     package init(_ marker: TransactionMarker, producerId: Int64, epoch: Int16, at time: Timestamp) {
         self.init(
-            plain: [PlainRecord(key: marker.key.array, value: marker.value.array)], at: .zero, epoch: .none, timestamp: time,
+            plain: [PlainRecord(key: marker.key.array, value: marker.value.array)], at: .zero, epoch: .none,
+            timestamp: time,
             isControl: true, transaction: (producerId, epoch))
     }
 }

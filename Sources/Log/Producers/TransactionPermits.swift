@@ -1,7 +1,8 @@
-// Which producers may begin a transaction in a log: those of whose transaction the coordinator knows, so that somebody ends it (KIP-890).
+// Which producers may begin a transaction in a log: those of whose transaction the coordinator knows, so that somebody
+// ends it (KIP-890).
 //
-// A permit belongs to one question to the coordinator, as Kafka's verification guard does. A transaction marker removes it:
-// otherwise a late batch of the ended transaction would begin one that no coordinator ends.
+// A permit belongs to one question to the coordinator, as Kafka's verification guard does. A transaction marker removes
+// it: otherwise a late batch of the ended transaction would begin one that no coordinator ends.
 
 import Basics
 import Records
@@ -12,15 +13,17 @@ package enum AppendOrigin: Hashable, Sendable {
     case producer(permit: UInt64? = nil)
     /// A coordinator that writes for a transactional producer. The first batch of a transaction needs a permit, too.
     case coordinator(permit: UInt64? = nil)
-    /// The coordinator that ends a transaction. `version` is the protocol of the transaction, as `transaction.version` counts.
+    /// The coordinator that ends a transaction. `version` is the protocol of the transaction, as `transaction.version`
+    /// counts.
     case marker(version: Int16)
-    /// A waiting log, whose sequence numbers rise and may have gaps. It sends a batch again until it is stored, and no later one before.
+    /// A waiting log, whose sequence numbers rise and may have gaps. It sends a batch again until it is stored, and no
+    /// later one before.
     case waitingLog
     /// The caller has checked the batch.
     case trusted
 
     /// Whether the limits of a queue can refuse the batch.
-    var needsRoom: Bool { if case .producer = self { true } else { self == .waitingLog } }
+    var needsDiskSpace: Bool { if case .producer = self { true } else { self == .waitingLog } }
 
     fileprivate var permit: UInt64? {
         switch self {
@@ -44,7 +47,8 @@ struct TransactionPermits: Sendable {
     private struct Permit {
         var number: UInt64
         var epoch: Int16
-        /// The lowest sequence number that was asked for: if an earlier batch fails, no later one may begin the transaction.
+        /// The lowest sequence number that was asked for: if an earlier batch fails, no later one may begin the
+        /// transaction.
         var lowestSequence: Int32
         var isNewProtocol: Bool
         /// The time of the first `expire` after the permit was last asked for; nil until then.
@@ -58,7 +62,8 @@ struct TransactionPermits: Sendable {
     mutating func ask(_ producerId: Int64, epoch: Int16, sequence: Int32, isNewProtocol: Bool) -> UInt64 {
         if var known = byProducer[producerId] {
             if epoch > known.epoch {
-                (known.epoch, known.lowestSequence) = (epoch, sequence)
+                known.epoch = epoch
+                known.lowestSequence = sequence
             } else if epoch == known.epoch {
                 known.lowestSequence = min(known.lowestSequence, sequence)
             }
@@ -73,17 +78,20 @@ struct TransactionPermits: Sendable {
         return nextNumber
     }
 
-    /// Decides whether the first batch of a transaction may be appended; nil if so. `isUnknown`: the log knows nothing of the producer.
-    func rejection(of header: BatchHeader, _ origin: AppendOrigin, isUnknown: Bool) -> ProducerStates.Verdict? {
+    /// Decides whether the first batch of a transaction may be appended; nil if so. `isUnknown`: the log knows nothing
+    /// of the producer.
+    func rejection(of header: BatchHeader, origin: AppendOrigin, isUnknown: Bool) -> ProducerStates.Verdict? {
         guard origin != .trusted else { return nil }
-        guard let permit = byProducer[header.producerId], permit.number == origin.permit else { return .transactionIsUnknown }
+        guard let permit = byProducer[header.producerId], permit.number == origin.permit else {
+            return .transactionIsUnknown
+        }
         guard case .producer = origin else { return nil }
         if permit.isNewProtocol, isUnknown, header.baseSequence != 0 { return .outOfOrder }
         return header.baseSequence > permit.lowestSequence ? .outOfOrder : nil
     }
 
     /// Removes the permit, since `batch` begins the transaction, or ends one.
-    mutating func remove(for batch: RecordBatch, _ origin: AppendOrigin) {
+    mutating func remove(for batch: RecordBatch, origin: AppendOrigin) {
         let header = batch.header
         guard !byProducer.isEmpty, header.isTransactional, let permit = byProducer[header.producerId] else { return }
         // This marker has the epoch of the next transaction, whose permit it may be.

@@ -1,4 +1,5 @@
-// A piece of an object in a file of this machine. It is a small segment, so a read of it is a read of a log, and ends in `sendfile`.
+// A piece of an object in a file of this machine. It is a small segment, so a read of it is a read of a log, and ends
+// in `sendfile`.
 
 package import Basics
 package import Environment
@@ -6,25 +7,28 @@ import Records
 package import Synchronization
 
 /// Any thread may call.
-package final class LogPiece: Sendable {
+package final class CachedChunk: Sendable {
     package let offsets: Range<Offset>
     package let byteCount: Int
     let segment: Segment
     let aborted: [AbortedTransaction]
     /// Whether the last read has reached the end of the piece.
-    package let isPassed = Atomic(false)
+    package let isConsumed = Atomic(false)
 
-    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so not for a loop.
-    /// `betweenBlocks` runs after each block of the file.
+    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so not
+    /// for a loop. `betweenBlocks` runs after each block of the file.
     package init(
-        _ file: any File, index: Int, of object: ObjectList.Object, _ facts: ObjectFacts, path: String,
-        _ fileSystem: any FileSystem,
+        _ file: any File, index: Int, of object: ObjectList.Object, metadata: RemoteSegmentMetadata, path: String,
+        fileSystem: any FileSystem,
         betweenBlocks: () -> Void = {}
     ) throws(StorageError) {
-        let expectedEnd = index + 1 < facts.pieces.count ? facts.pieces[index + 1].base : object.name.end
+        let expectedEnd = index + 1 < metadata.chunks.count ? metadata.chunks[index + 1].base : object.name.end
         let end = min(object.usableEnd, expectedEnd)
-        let (base, size) = (facts.pieces[index].base, facts.range(of: index, in: object).count)
-        var (tail, positions, times) = (LogTail(at: base), OffsetIndex(), TimeIndex())
+        let base = metadata.chunks[index].base
+        let size = metadata.range(of: index, in: object).count
+        var tail = LogTail(at: base)
+        var positions = OffsetIndex()
+        var times = TimeIndex()
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         let configuration = LogConfiguration()
         // No checksum covers base offsets, or notices an object that was cut after a batch.
@@ -33,18 +37,20 @@ package final class LogPiece: Sendable {
             actualEnd = batch.header.nextOffset
             guard batch.header.baseOffset < end else { continue }
             if scanner.position % SegmentBlocks.size < batch.header.byteCount { betweenBlocks() }
-            let admission = tail.advance(batch.header, configuration, mayRoll: false)
+            let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
             if let entry = admission.offsetEntry { positions.append(entry) }
             if let entry = admission.timeEntry { times.append(entry) }
         }
         guard scanner.cause == nil, actualEnd == expectedEnd, base < end, tail.segmentSize > 0 else {
             let reason = scanner.cause?.description ?? "the object has other offsets than its name says"
-            throw .corrupt(path: path, position: facts.pieces[index].position + scanner.position, reason: reason)
+            throw .corrupt(path: path, position: metadata.chunks[index].position + scanner.position, reason: reason)
         }
-        (offsets, byteCount) = (base..<end, tail.segmentSize)
-        aborted = facts.aborted.filter { $0.lastOffset >= base && $0.firstOffset < end }
+        offsets = base..<end
+        byteCount = tail.segmentSize
+        aborted = metadata.aborted.filter { $0.lastOffset >= base && $0.firstOffset < end }
         segment = Segment(
-            active: file, base: base, directory: path, fileSystem: fileSystem, capacity: byteCount, offsets: positions, times: times
+            active: file, base: base, directory: path, fileSystem: fileSystem, capacity: byteCount, offsets: positions,
+            times: times
         )
     }
 
@@ -54,13 +60,13 @@ package final class LogPiece: Sendable {
     }
 }
 
-extension ObjectFacts {
+extension RemoteSegmentMetadata {
     /// The index of the piece with `offset`.
-    package func piece(holding offset: Offset) -> Int { pieces.lastIndex { $0.base <= offset } ?? 0 }
+    package func chunk(holding offset: Offset) -> Int { chunks.lastIndex { $0.base <= offset } ?? 0 }
 
     /// The bytes of a piece in its object.
     package func range(of index: Int, in object: ObjectList.Object) -> Range<Int> {
-        let start = pieces[index].position
-        return start..<max(start + 1, index + 1 < pieces.count ? pieces[index + 1].position : object.size)
+        let start = chunks[index].position
+        return start..<max(start + 1, index + 1 < chunks.count ? chunks[index + 1].position : object.size)
     }
 }

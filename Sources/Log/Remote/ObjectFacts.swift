@@ -10,9 +10,9 @@
 package import Basics
 package import Bytes
 
-package struct ObjectFacts: Hashable, Sendable {
+package struct RemoteSegmentMetadata: Hashable, Sendable {
     /// Whole batches that are read from the bucket at once. A piece ends where the next one begins.
-    package struct Piece: Hashable, Sendable {
+    package struct Chunk: Hashable, Sendable {
         package var position: Int
         package var base: Offset
         package var maxTimestamp: Timestamp
@@ -23,18 +23,21 @@ package struct ObjectFacts: Hashable, Sendable {
     package var logStart: Offset
     package var epochs: LeaderEpochs
     /// Never empty. The first one has position 0; positions and offsets rise.
-    package internal(set) var pieces: [Piece] = []
+    package internal(set) var chunks: [Chunk] = []
     var aborted: [AbortedTransaction] = []
 
-    init(logStart: Offset, epochs: LeaderEpochs) { (self.logStart, self.epochs) = (logStart, epochs) }
+    init(logStart: Offset, epochs: LeaderEpochs) {
+        self.logStart = logStart
+        self.epochs = epochs
+    }
 
     package var encoded: ByteSlice {
         var body = ByteWriter(capacity: 256)
         body.writeInteger(logStart.rawValue)
         epochs.write(to: &body)
-        body.writeInteger(Int32(clamping: pieces.count))
-        for piece in pieces {
-            for number in [Int64(piece.position), piece.base.rawValue, piece.maxTimestamp.milliseconds] {
+        body.writeInteger(Int32(clamping: chunks.count))
+        for chunk in chunks {
+            for number in [Int64(chunk.position), chunk.base.rawValue, chunk.maxTimestamp.milliseconds] {
                 body.writeInteger(number)
             }
         }
@@ -42,7 +45,7 @@ package struct ObjectFacts: Hashable, Sendable {
         body.write(TransactionIndex.encode(aborted))
         let content = body.finishSlice()
         var writer = ByteWriter(capacity: 10 + content.count)
-        writer.writeInteger(ObjectFacts.magic)
+        writer.writeInteger(RemoteSegmentMetadata.magic)
         writer.writeInteger(Int16(0))
         writer.writeInteger(content.crc32c())
         writer.write(content)
@@ -51,7 +54,7 @@ package struct ObjectFacts: Hashable, Sendable {
 
     package init(decoding bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
-        guard try reader.readInteger(UInt32.self, "magic") == ObjectFacts.magic else {
+        guard try reader.readInteger(UInt32.self, "magic") == RemoteSegmentMetadata.magic else {
             throw reader.failure(.invalidValue("magic"), "magic")
         }
         let version = try reader.readInteger(Int16.self, "version")
@@ -62,20 +65,21 @@ package struct ObjectFacts: Hashable, Sendable {
         logStart = try reader.readOffset()
         epochs = try LeaderEpochs(from: &reader)
         for _ in 0..<(try reader.readCount(of: 24)) {
-            let (position, base) = (Int(try reader.readOffset().rawValue), try reader.readOffset())
+            let position = Int(try reader.readOffset().rawValue)
+            let base = try reader.readOffset()
             let time = Timestamp(milliseconds: try reader.readInteger(Int64.self, "timestamp"))
-            guard pieces.last.map({ $0.position < position && $0.base < base }) ?? (position == 0) else {
+            guard chunks.last.map({ $0.position < position && $0.base < base }) ?? (position == 0) else {
                 throw reader.failure(.invalidValue("order"), "pieces")
             }
-            pieces.append(Piece(position: position, base: base, maxTimestamp: time))
+            chunks.append(Chunk(position: position, base: base, maxTimestamp: time))
         }
-        guard !pieces.isEmpty else { throw reader.failure(.invalidValue("none"), "pieces") }
+        guard !chunks.isEmpty else { throw reader.failure(.invalidValue("none"), "pieces") }
         let size = try reader.readCount(of: TransactionIndex.entrySize) * TransactionIndex.entrySize
-        aborted = try TransactionIndex.decode(try reader.readSlice(size, "aborted"))
+        aborted = try TransactionIndex.decode(try reader.readSlice(size, field: "aborted"))
     }
 
     /// About the bytes that it takes in memory.
-    package var byteCount: Int { 200 + 16 * epochs.entries.count + 24 * pieces.count + 32 * aborted.count }
+    package var byteCount: Int { 200 + 16 * epochs.entries.count + 24 * chunks.count + 32 * aborted.count }
 }
 
 extension ByteReader {

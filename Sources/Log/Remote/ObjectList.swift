@@ -1,7 +1,7 @@
 // The objects of one partition, as a list of the bucket names them. A plain value.
 //
-// Objects may overlap, since two leaders may upload the same records. One of a leader that was replaced uncleanly counts only as far as
-// its epochs are those of this log.
+// Objects may overlap, since two leaders may upload the same records. One of a leader that was replaced uncleanly
+// counts only as far as its epochs are those of this log.
 
 package import Basics
 
@@ -13,7 +13,11 @@ package struct ObjectList: Sendable {
         /// Its records below this offset are those of this log: `name.base <= usableEnd <= name.end`.
         package var usableEnd: Offset
 
-        package init(_ name: ObjectName, size: Int) { (self.name, storedSize, usableEnd) = (name, Int32(clamping: size), name.end) }
+        package init(_ name: ObjectName, size: Int) {
+            self.name = name
+            storedSize = Int32(clamping: size)
+            usableEnd = name.end
+        }
 
         package var size: Int { Int(storedSize) }
     }
@@ -59,14 +63,16 @@ package struct ObjectList: Sendable {
 
     /// The index of the first object of `chain` that begins above `offset`.
     private func index(above offset: Offset) -> Int {
-        var (low, high) = (0, chain.count)
+        var low = 0
+        var high = chain.count
         while low < high, case let middle = (low + high) / 2 {
             if chain[middle].name.base <= offset { low = middle + 1 } else { high = middle }
         }
         return low
     }
 
-    /// The object with `offset` that reaches farthest, and all behind it. Without such an object, those behind `offset`.
+    /// The object with `offset` that reaches farthest, and all behind it. Without such an object, those behind
+    /// `offset`.
     package func objects(from offset: Offset) -> ArraySlice<Object> {
         let next = index(above: offset)
         return chain[(next > 0 && chain[next - 1].usableEnd > offset ? next - 1 : next)...]
@@ -81,25 +87,28 @@ package struct ObjectList: Sendable {
 
     /// The parts of `range` that no object has.
     package func holes(in range: Range<Offset>) -> [Range<Offset>] {
-        let (starts, ends) = ([Offset.zero] + runs.map(\.upperBound), runs.map(\.lowerBound) + [Offset(.max)])
+        let starts = [Offset.zero] + runs.map(\.upperBound)
+        let ends = runs.map(\.lowerBound) + [Offset(.max)]
         return zip(starts, ends).map { ($0..<$1).clamped(to: range) }.filter { !$0.isEmpty }
     }
 
     /// The objects from `start` on as retention sees them. Offsets that two of them have count for the first.
-    package func segments(from start: Offset) -> [SegmentFacts] {
+    package func segments(from start: Offset) -> [SegmentInfo] {
         var end = Offset.zero
         return objects(from: start).map { object in
             let base = max(object.name.base, end)
             let share = Double(object.usableEnd - base) / Double(object.name.end - object.name.base)
             end = object.usableEnd
-            return SegmentFacts(
-                base: base, end: end, size: Int(Double(object.size) * share), largestTimestamp: object.name.time, isActive: false)
+            return SegmentInfo(
+                base: base, end: end, size: Int(Double(object.size) * share), largestTimestamp: object.name.time,
+                isActive: false)
         }
     }
 
     /// The objects that have no record at `offset` or above.
     package func objects(below offset: Offset) -> [Object] {
-        chain.prefix { $0.usableEnd <= offset }.filter { $0.name.end <= offset } + spare.filter { $0.name.end <= offset }
+        chain.prefix { $0.usableEnd <= offset }.filter { $0.name.end <= offset }
+            + spare.filter { $0.name.end <= offset }
     }
 
     /// Forgets objects below the log start offset. Nothing may be asked about their offsets afterwards.

@@ -2,12 +2,13 @@
 //
 //     log/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>.log    whole batches, as in a .log file
 //     log/<id>/<partition>/start-<epoch>-<offset>-<writer>             empty: the log start offset
-//     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `ObjectFacts`
+//     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `RemoteSegmentMetadata`
 //     topics/<id>, cluster/<time>, offsets/<kind>-<number>             JSON, for restores
 //     writers/<count>-<writer>                                         the writer IDs of one history, separated by commas
 //     owner                                                            a word that only this cluster knows
 //
-// Numbers have a fixed width, so a list is in the order of offsets, and has all that retention and reads need to find an object.
+// Numbers have a fixed width, so a list is in the order of offsets, and has all that retention and reads need to find
+// an object.
 
 package import Basics
 import Bytes
@@ -24,7 +25,11 @@ package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     package var epoch: LeaderEpoch
 
     package init(base: Offset, end: Offset, epoch: LeaderEpoch, time: Timestamp, random: UInt64) {
-        (self.base, self.end, self.epoch, self.time, self.random) = (base, end, epoch, time, random)
+        self.base = base
+        self.end = end
+        self.epoch = epoch
+        self.time = time
+        self.random = random
     }
 
     /// Reads the last part of a name, with or without `.log`.
@@ -32,24 +37,27 @@ package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
         let parts = text.utf8.dropLast(text.hasSuffix(".log") ? 4 : 0).split(separator: UInt8(ascii: "-"))
             .map { String(decoding: $0, as: UTF8.self) }
         guard parts.map(\.utf8.count) == [20, 20, 10, 19, 16], let base = Int64(parts[0]), let end = Int64(parts[1]),
-            let epoch = Int32(parts[2]), let time = Int64(parts[3]), let random = UInt64(parts[4], radix: 16), base < end,
+            let epoch = Int32(parts[2]), let time = Int64(parts[3]), let random = UInt64(parts[4], radix: 16),
+            base < end,
             SegmentFiles.bases.contains(Offset(end))
         else { return nil }
         self.init(
-            base: Offset(base), end: Offset(end), epoch: LeaderEpoch(epoch), time: Timestamp(milliseconds: time), random: random)
+            base: Offset(base), end: Offset(end), epoch: LeaderEpoch(epoch), time: Timestamp(milliseconds: time),
+            random: random)
         guard text.hasPrefix(description) else { return nil }
     }
 
     package var description: String {
         [
-            padded(base.rawValue, 20), padded(end.rawValue, 20), padded(epoch.rawValue, 10), padded(time.milliseconds, 19),
-            padded(random, 16, radix: 16),
+            padded(base.rawValue, width: 20), padded(end.rawValue, width: 20), padded(epoch.rawValue, width: 10),
+            padded(time.milliseconds, width: 19),
+            padded(random, width: 16, radix: 16),
         ].joined(separator: "-")
     }
 }
 
-/// Identifies the broker process that has uploaded an object. A leader epoch does not identify a history, because a cluster that starts
-/// from a copy of its disks reuses the epochs of the original.
+/// Identifies the broker process that has uploaded an object. A leader epoch does not identify a history, because a
+/// cluster that starts from a copy of its disks reuses the epochs of the original.
 package struct WriterId: Hashable, Sendable, CustomStringConvertible {
     fileprivate let rawValue: UInt32
 
@@ -60,12 +68,12 @@ package struct WriterId: Hashable, Sendable, CustomStringConvertible {
         rawValue = value
     }
 
-    package var description: String { padded(rawValue, 8, radix: 16) }
+    package var description: String { padded(rawValue, width: 8, radix: 16) }
 }
 
 extension ObjectName {
-    /// The upper half of `random` is the writer ID, and the lower half a checksum. Nil for an object of an older release, which has
-    /// 64 random bits there.
+    /// The upper half of `random` is the writer ID, and the lower half a checksum. Nil for an object of an older
+    /// release, which has 64 random bits there.
     package var writer: WriterId? {
         let candidate = WriterId(random: random >> 32)
         return random == signature(of: candidate) ? candidate : nil
@@ -79,7 +87,7 @@ extension ObjectName {
     }
 
     /// Sorts directly before the names of all objects that begin at `base` or later.
-    package static func listPosition(_ base: Offset) -> String { padded(base.rawValue, 20) }
+    package static func listPosition(_ base: Offset) -> String { padded(base.rawValue, width: 20) }
 }
 
 /// A log start offset that the leader of `epoch` has recorded. In a list the last one counts.
@@ -89,7 +97,10 @@ package struct StartMark: Hashable, Sendable, CustomStringConvertible {
     /// Nil in the marks of older releases.
     package var writer: WriterId?
 
-    package init(_ offset: Offset, epoch: LeaderEpoch) { (self.epoch, self.offset) = (epoch, offset) }
+    package init(_ offset: Offset, epoch: LeaderEpoch) {
+        self.epoch = epoch
+        self.offset = offset
+    }
 
     /// Reads the last part of a name.
     package init?(_ text: some StringProtocol) {
@@ -103,33 +114,35 @@ package struct StartMark: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        "start-\(padded(epoch.rawValue, 10))-\(padded(offset.rawValue, 20))" + (writer.map { "-\($0)" } ?? "")
+        "start-\(padded(epoch.rawValue, width: 10))-\(padded(offset.rawValue, width: 20))"
+            + (writer.map { "-\($0)" } ?? "")
     }
 
-    /// What it means for a log with `epochs`. Records of later leaders stay: after an unclean election they can have lower offsets.
+    /// What it means for a log with `epochs`. Records of later leaders stay: after an unclean election they can have
+    /// lower offsets.
     package func offset(in epochs: LeaderEpochs) -> Offset {
         min(offset, epochs.entries.first { $0.epoch > epoch }?.start ?? offset)
     }
 }
 
-private func padded(_ number: some BinaryInteger, _ width: Int, radix: Int = 10) -> String {
+private func padded(_ number: some BinaryInteger, width: Int, radix: Int = 10) -> String {
     let digits = String(max(0, number), radix: radix)
     return String(repeating: "0", count: max(0, width - digits.utf8.count)) + digits
 }
 
 /// Where the objects of a partition are, below the id of the cluster.
-package struct ObjectFolder: Hashable, Sendable {
+package struct ObjectPrefix: Hashable, Sendable {
     private let path: String
 
-    package init(_ id: Uuid, _ partition: Int32) { path = "\(id)/\(partition)/" }
+    package init(_ id: Uuid, partition: Int32) { path = "\(id)/\(partition)/" }
 
     package var logs: String { "log/" + path }
-    package var facts: String { "facts/" + path }
+    package var metadata: String { "facts/" + path }
 
     package func log(_ name: ObjectName) -> String { logs + "\(name).log" }
-    package func facts(_ name: ObjectName) -> String { facts + "\(name)" }
+    package func metadata(_ name: ObjectName) -> String { metadata + "\(name)" }
     package func start(_ mark: StartMark) -> String { logs + "\(mark)" }
 
     /// The name of the cluster's description at `time`.
-    package static func cluster(at time: Timestamp) -> String { "cluster/" + padded(time.milliseconds, 19) }
+    package static func cluster(at time: Timestamp) -> String { "cluster/" + padded(time.milliseconds, width: 19) }
 }

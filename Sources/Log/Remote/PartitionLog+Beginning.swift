@@ -14,18 +14,21 @@ enum BucketFiles {
     static let localStartName = "local-start-offset"
     static let unseenName = "bucket-unseen"
 
-    static func write(localStart: Offset, in directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
-        try CheckpointFile.replace(localStartName, in: directory, with: ByteSlice(Array("\(localStart)\n".utf8)), fileSystem)
+    static func write(localStart: Offset, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
+        try CheckpointFile.replace(
+            localStartName, in: directory, with: ByteSlice(Array("\(localStart)\n".utf8)), fileSystem: fileSystem)
     }
 
     /// Zero for a file that cannot be understood: all segments count then.
-    static func localStart(in directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> Offset {
-        let text = try CheckpointFile.content(directory + "/" + localStartName, fileSystem)?.prefix(30).string ?? ""
+    static func localStart(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> Offset {
+        let text =
+            try CheckpointFile.content(directory + "/" + localStartName, fileSystem: fileSystem)?.prefix(30).string
+            ?? ""
         return Offset(Int64(text.prefix { $0.isNumber }) ?? 0)
     }
 
-    static func markUnseen(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
-        _ = try fileSystem.storage.open(directory + "/" + unseenName, .create)
+    static func markUnseen(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
+        _ = try fileSystem.storage.open(directory + "/" + unseenName, mode: .create)
         try fileSystem.storage.syncDirectory(directory)
     }
 }
@@ -40,7 +43,9 @@ package struct LogBeginning: Sendable {
 
     /// Without producers: those of a restored log have no coordinator that would end their transactions.
     package init(startOffset: Offset, offset: Offset, epochs: LeaderEpochs) {
-        (self.startOffset, self.offset, self.epochs) = (min(startOffset, offset), offset, epochs)
+        self.startOffset = min(startOffset, offset)
+        self.offset = offset
+        self.epochs = epochs
         self.epochs.truncate(to: offset)
     }
 
@@ -55,14 +60,16 @@ package struct LogBeginning: Sendable {
 
     package init(decoding bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
-        self.init(startOffset: try reader.readOffset(), offset: try reader.readOffset(), epochs: try LeaderEpochs(from: &reader))
-        producers = try ProducerSnapshot.decode(try reader.readSlice(reader.remaining, "producers"))
+        self.init(
+            startOffset: try reader.readOffset(), offset: try reader.readOffset(),
+            epochs: try LeaderEpochs(from: &reader))
+        producers = try ProducerSnapshot.decode(try reader.readSlice(reader.remaining, field: "producers"))
     }
 }
 
 extension PartitionLog {
     /// Whether the log may lack records that the bucket has.
-    package var isUnseen: Bool { lacksBucket.load(ordering: .relaxed) }
+    package var needsBucketCheck: Bool { lacksBucket.load(ordering: .relaxed) }
 
     /// Records that the log agrees with the bucket or with its leader. `removeUnseenMark` follows, on the pool.
     package func markSeen() { lacksBucket.store(false, ordering: .relaxed) }
@@ -73,19 +80,21 @@ extension PartitionLog {
     /// A file that stays costs one list of the bucket after a start, if the log is still empty then.
     package func removeUnseenMark() {
         maintenanceLock.withLock { _ in
-            if !isUnseen { try? fileSystem.storage.removeIfPresent(directory + "/" + BucketFiles.unseenName) }
+            if !needsBucketCheck { try? fileSystem.storage.removeIfPresent(directory + "/" + BucketFiles.unseenName) }
         }
     }
 
-    /// `truncateFully` for a replica. With objects it begins at its log start offset at the latest, since it would hide the older ones.
+    /// `truncateFully` for a replica. With objects it begins at its log start offset at the latest, since it would hide
+    /// the older ones.
     package func truncateReplicaFully(startingAt offset: Offset) throws(StorageError) {
         guard configuration.remoteId != nil else { return try truncateFully(startingAt: offset) }
-        try BucketFiles.markUnseen(directory, fileSystem)
+        try BucketFiles.markUnseen(directory, fileSystem: fileSystem)
         lacksBucket.store(true, ordering: .relaxed)
         try truncateFully(startingAt: offset > endOffset ? offset : min(offset, startOffset))
     }
 
-    /// Returns the beginning of a log whose first segment is that with `offset`, or the first one here. May wait for the disk.
+    /// Returns the beginning of a log whose first segment is that with `offset`, or the first one here. May wait for
+    /// the disk.
     package func beginning(near offset: Offset) throws(StorageError) -> LogBeginning {
         try withMaintenanceLock { () throws(StorageError) in
             let view = view
@@ -93,20 +102,20 @@ extension PartitionLog {
             var beginning = LogBeginning(startOffset: view.startOffset, offset: base, epochs: epochs)
             if let unwritten = writer.withLock({ $0.snapshots.last { $0.offset == base }?.producers }) {
                 beginning.producers = unwritten
-            } else if let content = try view.segments[0].store.content(base, .producerSnapshot) {
+            } else if let content = try view.segments[0].store.content(base, kind: .producerSnapshot) {
                 beginning.producers = (try? ProducerSnapshot.decode(content)) ?? ProducerStates()
             }
             return beginning
         }
     }
 
-    /// Deletes all records, as `truncateFully` does, and goes on at `beginning`. The segment comes last: without it the next start ignores
-    /// the other files.
+    /// Deletes all records, as `truncateFully` does, and goes on at `beginning`. The segment comes last: without it the
+    /// next start ignores the other files.
     package func restart(at beginning: LogBeginning) throws(StorageError) {
         try restartEmpty { () throws(StorageError) in
-            try beginning.epochs.write(to: directory, fileSystem)
-            try ProducerSnapshot.write(beginning.producers, at: beginning.offset, to: directory, fileSystem)
-            try BucketFiles.write(localStart: beginning.offset, in: directory, fileSystem)
+            try beginning.epochs.write(to: directory, fileSystem: fileSystem)
+            try ProducerSnapshot.write(beginning.producers, at: beginning.offset, to: directory, fileSystem: fileSystem)
+            try BucketFiles.write(localStart: beginning.offset, in: directory, fileSystem: fileSystem)
             let segment = try beginSegment(at: beginning.offset)
             try segment.sync(withIndexes: false)
             try fileSystem.storage.syncDirectory(directory)

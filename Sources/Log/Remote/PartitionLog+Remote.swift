@@ -10,8 +10,8 @@ package protocol RemoteRecords: AnyObject, Sendable {
     /// The `truncationCount` of the log whose epochs the objects were compared with.
     var truncationCount: Int { get }
     /// Throws `.corrupt` if no object has the offset.
-    func piece(holding offset: Offset) throws(StorageError) -> LogPiece
-    func hasPiece(holding offset: Offset) -> Bool
+    func chunk(holding offset: Offset) throws(StorageError) -> CachedChunk
+    func hasChunk(holding offset: Offset) -> Bool
     /// The first offset in `range` whose piece may have a record as late as `time`.
     func firstOffset(in range: Range<Offset>, reaching time: Timestamp) throws(StorageError) -> Offset?
     /// The greatest timestamp of the pieces with records of `range`.
@@ -37,46 +37,55 @@ extension PartitionLog {
     }
 
     /// Whether a read at `offset` need not wait for the bucket.
-    package func isAtHand(_ offset: Offset) -> Bool { !view.isInBucket(offset) || remote?.hasPiece(holding: offset) ?? false }
+    package func isLocallyAvailable(_ offset: Offset) -> Bool {
+        !view.isInBucket(offset) || remote?.hasChunk(holding: offset) ?? false
+    }
 
-    /// Runs `body` with the piece that has `offset`. It returns its result, and whether it has read to the end of the piece.
-    func readPiece<Result>(
-        holding offset: Offset, of view: Published, _ body: (Published) throws(LogReadError) -> (Result, isAtEnd: Bool)
+    /// Runs `body` with the piece that has `offset`. It returns its result, and whether it has read to the end of the
+    /// piece.
+    func readChunk<Result>(
+        holding offset: Offset, of view: Published, body: (Published) throws(LogReadError) -> (Result, isAtEnd: Bool)
     ) throws(LogReadError) -> Result {
-        let piece: LogPiece
+        let chunk: CachedChunk
         do throws(StorageError) {
-            piece = try requireRemote().piece(holding: offset)
+            chunk = try requireRemote().chunk(holding: offset)
         } catch {
             throw .storage(error)
         }
-        let (result, isAtEnd) = try body(piece.view(from: view.startOffset))
-        piece.isPassed.store(isAtEnd, ordering: .relaxed)
+        let (result, isAtEnd) = try body(chunk.view(from: view.startOffset))
+        chunk.isConsumed.store(isAtEnd, ordering: .relaxed)
         return result
     }
 
-    /// Returns the aborted transactions with records in the part of `offsets` that is in the bucket, and the offset behind that part.
-    func abortedInBucket(_ offsets: Range<Offset>, _ view: Published) throws(StorageError) -> ([AbortedTransaction], Offset) {
-        var (found, next) = ([AbortedTransaction](), offsets.lowerBound)
+    /// Returns the aborted transactions with records in the part of `offsets` that is in the bucket, and the offset
+    /// behind that part.
+    func abortedInBucket(_ offsets: Range<Offset>, view: Published) throws(StorageError) -> (
+        [AbortedTransaction], Offset
+    ) {
+        var found: [AbortedTransaction] = []
+        var next = offsets.lowerBound
         while next < offsets.upperBound, view.isInBucket(next) {
-            let piece = try requireRemote().piece(holding: next)
-            found += piece.aborted.filter { $0.lastOffset >= next && $0.firstOffset < offsets.upperBound && !found.contains($0) }
-            next = piece.offsets.upperBound
+            let chunk = try requireRemote().chunk(holding: next)
+            found += chunk.aborted.filter {
+                $0.lastOffset >= next && $0.firstOffset < offsets.upperBound && !found.contains($0)
+            }
+            next = chunk.offsets.upperBound
         }
         return (found, next)
     }
 
     /// Returns what `search` finds first in the pieces that may have a record as late as `time`.
     func searchBucket(
-        reaching time: Timestamp, _ view: Published, _ search: (Published) throws(StorageError) -> TimestampedOffset?
+        reaching time: Timestamp, view: Published, search: (Published) throws(StorageError) -> TimestampedOffset?
     ) throws(StorageError) -> TimestampedOffset? {
         var next = view.startOffset
         while view.isInBucket(next), case let remote = try requireRemote(),
             let candidate = try remote.firstOffset(in: next..<view.localStartOffset, reaching: time)
         {
-            let piece = try remote.piece(holding: candidate)
-            defer { piece.isPassed.store(true, ordering: .relaxed) }
-            if let found = try search(piece.view(from: view.startOffset)) { return found }
-            next = piece.offsets.upperBound
+            let chunk = try remote.chunk(holding: candidate)
+            defer { chunk.isConsumed.store(true, ordering: .relaxed) }
+            if let found = try search(chunk.view(from: view.startOffset)) { return found }
+            next = chunk.offsets.upperBound
         }
         return nil
     }

@@ -1,7 +1,7 @@
 // Copies of damaged bytes, and of segments that were removed from a log. Nothing is deleted.
 //
-// The file is named after the segment and the position of the bytes: `<segment>.log.<position>.damaged`, with `-2` and so on after
-// the position if the name exists. No program reads it; an operator may delete it.
+// The file is named after the segment and the position of the bytes: `<segment>.log.<position>.damaged`, with `-2` and
+// so on after the position if the name exists. No program reads it; an operator may delete it.
 
 import Basics
 import Bytes
@@ -14,16 +14,16 @@ struct KeptFiles {
     private let directory: String
     private let fileSystem: any FileSystem
 
-    init(_ directory: String, _ fileSystem: any FileSystem) {
+    init(_ directory: String, fileSystem: any FileSystem) {
         self.directory = directory
         self.fileSystem = fileSystem
     }
 
     /// Copies `range` of the file at `path`, and syncs the copy. Returns its path.
     func copy(_ range: Range<Int>, of path: String) throws(StorageError) -> String {
-        let target = try name(path, range.lowerBound)
-        let source = try fileSystem.storage.open(path, .read)
-        let copy = try fileSystem.storage.open(target, .replace)
+        let target = try name(path, position: range.lowerBound)
+        let source = try fileSystem.storage.open(path, mode: .read)
+        let copy = try fileSystem.storage.open(target, mode: .replace)
         var position = range.lowerBound
         while position < range.upperBound {
             let count = min(SegmentBlocks.size, range.upperBound - position)
@@ -39,12 +39,12 @@ struct KeptFiles {
 
     /// Renames a whole file. Returns the new path. Does not sync the directory.
     func rename(_ path: String) throws(StorageError) -> String {
-        let target = try name(path, 0)
+        let target = try name(path, position: 0)
         try fileSystem.storage.rename(path, to: target)
         return target
     }
 
-    private func name(_ path: String, _ position: Int) throws(StorageError) -> String {
+    private func name(_ path: String, position: Int) throws(StorageError) -> String {
         var name = "\(path).\(position)\(KeptFiles.suffix)"
         var number = 2
         while try fileSystem.storage.attributes(name) != nil {

@@ -9,35 +9,37 @@ extension LogCheck {
     private static let rebuildHint = "repair rebuilds it from the batches"
 
     mutating func checkIndexes(
-        _ base: Offset, _ found: Batches, _ kinds: [SegmentFileKind]
+        _ base: Offset, found: Batches, kinds: [SegmentFileKind]
     ) throws(StorageError) {
         for kind in [SegmentFileKind.offsetIndex, .timeIndex] where !kinds.contains(kind) {
             report.findings.append(
                 LogFinding(
-                    kind == .offsetIndex ? .offsetIndex : .timeIndex, directory + "/" + SegmentFiles.name(base, kind),
-                    offset: base, "is missing; the next start makes it anew"))
+                    kind == .offsetIndex ? .offsetIndex : .timeIndex,
+                    path: directory + "/" + SegmentFiles.name(base, kind: kind),
+                    offset: base, text: "is missing; the next start makes it anew"))
         }
-        if kinds.contains(.offsetIndex) { try checkOffsets(base, found) }
-        if kinds.contains(.timeIndex) { try checkTimes(base, found) }
-        try checkAborted(base, found, exists: kinds.contains(.transactionIndex))
+        if kinds.contains(.offsetIndex) { try checkOffsets(base, found: found) }
+        if kinds.contains(.timeIndex) { try checkTimes(base, found: found) }
+        try checkAborted(base, found: found, exists: kinds.contains(.transactionIndex))
     }
 
-    private func content(_ base: Offset, _ kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
-        try CheckpointFile.content(directory + "/" + SegmentFiles.name(base, kind), fileSystem) ?? .empty
+    private func content(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
+        try CheckpointFile.content(directory + "/" + SegmentFiles.name(base, kind: kind), fileSystem: fileSystem)
+            ?? .empty
     }
 
     private mutating func addFinding(
-        _ kind: LogFinding.Kind, _ base: Offset, _ file: SegmentFileKind, at position: Int, _ text: String
+        _ kind: LogFinding.Kind, base: Offset, file: SegmentFileKind, at position: Int, text: String
     ) {
         report.findings.append(
             LogFinding(
-                kind, directory + "/" + SegmentFiles.name(base, file), position: position, offset: base,
-                "\(text); \(LogCheck.rebuildHint)"))
+                kind, path: directory + "/" + SegmentFiles.name(base, kind: file), position: position, offset: base,
+                text: "\(text); \(LogCheck.rebuildHint)"))
     }
 
     /// Reports only the first wrong entry, since a repair rebuilds the whole index.
-    private mutating func checkOffsets(_ base: Offset, _ found: Batches) throws(StorageError) {
-        let bytes = try content(base, .offsetIndex)
+    private mutating func checkOffsets(_ base: Offset, found: Batches) throws(StorageError) {
+        let bytes = try content(base, kind: .offsetIndex)
         let index = OffsetIndex(decoding: bytes)
         var next = 0
         for (number, entry) in index.entries.enumerated() {
@@ -45,21 +47,25 @@ extension LogCheck {
             while next < found.starts.count, found.starts[next].position < Int(entry.position) { next += 1 }
             let at = number * OffsetIndex.entrySize
             guard next < found.starts.count, found.starts[next].position == Int(entry.position) else {
-                return addFinding(.offsetIndex, base, .offsetIndex, at: at, "no batch begins at position \(entry.position)")
+                return addFinding(
+                    .offsetIndex, base: base, file: .offsetIndex, at: at,
+                    text: "no batch begins at position \(entry.position)")
             }
             // Kafka writes one entry for several batches that were appended together, with the last offset of all.
             guard found.starts[next].header.lastOffset <= offset else {
                 let last = found.starts[next].header.lastOffset
                 return addFinding(
-                    .offsetIndex, base, .offsetIndex, at: at,
-                    "the batch at position \(entry.position) ends at \(last), not at \(offset)")
+                    .offsetIndex, base: base, file: .offsetIndex, at: at,
+                    text: "the batch at position \(entry.position) ends at \(last), not at \(offset)")
             }
         }
-        checkRest(.offsetIndex, base, .offsetIndex, bytes, used: index.entries.count * OffsetIndex.entrySize)
+        checkRest(
+            .offsetIndex, base: base, file: .offsetIndex, bytes: bytes,
+            used: index.entries.count * OffsetIndex.entrySize)
     }
 
-    private mutating func checkTimes(_ base: Offset, _ found: Batches) throws(StorageError) {
-        let bytes = try content(base, .timeIndex)
+    private mutating func checkTimes(_ base: Offset, found: Batches) throws(StorageError) {
+        let bytes = try content(base, kind: .timeIndex)
         let index = TimeIndex(decoding: bytes)
         var next = 0
         var greatest = Timestamp.none
@@ -71,60 +77,67 @@ extension LogCheck {
             }
             let at = number * TimeIndex.entrySize
             guard next > 0, found.starts[next - 1].header.lastOffset >= offset else {
-                return addFinding(.timeIndex, base, .timeIndex, at: at, "no batch holds offset \(offset)")
+                return addFinding(
+                    .timeIndex, base: base, file: .timeIndex, at: at, text: "no batch holds offset \(offset)")
             }
             guard greatest == entry.timestamp else {
                 return addFinding(
-                    .timeIndex, base, .timeIndex, at: at,
-                    "up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
+                    .timeIndex, base: base, file: .timeIndex, at: at,
+                    text: "up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
             }
         }
-        checkRest(.timeIndex, base, .timeIndex, bytes, used: index.entries.count * TimeIndex.entrySize)
+        checkRest(
+            .timeIndex, base: base, file: .timeIndex, bytes: bytes, used: index.entries.count * TimeIndex.entrySize)
     }
 
     /// After the entries there may be zeros, as Kafka leaves them. Other bytes are unordered entries.
     private mutating func checkRest(
-        _ kind: LogFinding.Kind, _ base: Offset, _ file: SegmentFileKind, _ bytes: ByteSlice, used: Int
+        _ kind: LogFinding.Kind, base: Offset, file: SegmentFileKind, bytes: ByteSlice, used: Int
     ) {
         guard !bytes.dropFirst(used).array.allSatisfy({ $0 == 0 }) else { return }
-        addFinding(kind, base, file, at: used, "entries are out of order or cut short")
+        addFinding(kind, base: base, file: file, at: used, text: "entries are out of order or cut short")
     }
 
-    private mutating func checkAborted(_ base: Offset, _ found: Batches, exists: Bool) throws(StorageError) {
+    private mutating func checkAborted(_ base: Offset, found: Batches, exists: Bool) throws(StorageError) {
         let kind = LogFinding.Kind.transactionIndex
         var entries: [AbortedTransaction] = []
         if exists {
-            let bytes = try content(base, .transactionIndex)
+            let bytes = try content(base, kind: .transactionIndex)
             do throws(DecodeError) {
                 entries = try TransactionIndex.decode(bytes)
             } catch {
-                return addFinding(kind, base, .transactionIndex, at: 0, "\(error)")
+                return addFinding(kind, base: base, file: .transactionIndex, at: 0, text: "\(error)")
             }
         }
         let known = Set(entries.map(\.lastOffset))
         if let missing = found.aborted.first(where: { !known.contains($0.lastOffset) }) {
             return addFinding(
-                kind, base, .transactionIndex, at: 0,
-                "lacks the transaction that was aborted at offset \(missing.lastOffset): its records would be shown")
+                kind, base: base, file: .transactionIndex, at: 0,
+                text:
+                    "lacks the transaction that was aborted at offset \(missing.lastOffset): its records would be shown"
+            )
         }
         let markers = Set(found.starts.filter(\.header.isControl).map(\.header.lastOffset))
-        let isDamaged = report.findings.contains { $0.damage != nil && $0.path.hasSuffix(SegmentFiles.name(base, .log)) }
+        let isDamaged = report.findings.contains {
+            $0.damage != nil && $0.path.hasSuffix(SegmentFiles.name(base, kind: .log))
+        }
         guard !isDamaged, let stray = entries.firstIndex(where: { !markers.contains($0.lastOffset) }) else { return }
         addFinding(
-            kind, base, .transactionIndex, at: stray * TransactionIndex.entrySize,
-            "no marker stands at offset \(entries[stray].lastOffset)")
+            kind, base: base, file: .transactionIndex, at: stray * TransactionIndex.entrySize,
+            text: "no marker stands at offset \(entries[stray].lastOffset)")
     }
 
     mutating func checkSnapshot(_ offset: Offset) throws(StorageError) {
-        let path = directory + "/" + SegmentFiles.name(offset, .producerSnapshot)
-        let bytes = try content(offset, .producerSnapshot)
+        let path = directory + "/" + SegmentFiles.name(offset, kind: .producerSnapshot)
+        let bytes = try content(offset, kind: .producerSnapshot)
         do throws(DecodeError) {
             _ = try ProducerSnapshot.decode(bytes)
         } catch {
             report.findings.append(
                 LogFinding(
-                    .producerSnapshot, path, offset: offset,
-                    "\(error); a start ignores this snapshot, and rebuilds the producers from an older one and the batches after it"
+                    .producerSnapshot, path: path, offset: offset,
+                    text:
+                        "\(error); a start ignores this snapshot, and rebuilds the producers from an older one and the batches after it"
                 ))
         }
     }

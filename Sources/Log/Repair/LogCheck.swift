@@ -1,8 +1,8 @@
-// The check of one partition directory, without loading the log: the checksum and order of every batch, and all files that are
-// derived from the batches. It changes nothing.
+// The check of one partition directory, without loading the log: the checksum and order of every batch, and all files
+// that are derived from the batches. It changes nothing.
 //
-// If a broker has the log open, the last segment may be in the middle of a write, and the broker has its indexes in memory. Then
-// the check reports only certain damage.
+// If a broker has the log open, the last segment may be in the middle of a write, and the broker has its indexes in
+// memory. Then the check reports only certain damage.
 
 package import Basics
 import Bytes
@@ -12,8 +12,8 @@ import Records
 package struct LogCheck {
     let directory: String
     let fileSystem: any FileSystem
-    /// False if a broker may be running, or has ended without a clean shutdown: the end may be torn, and the last indexes are not
-    /// written.
+    /// False if a broker may be running, or has ended without a clean shutdown: the end may be torn, and the last
+    /// indexes are not written.
     let isAtRest: Bool
     private let isOnline: Bool
     private let only: Offset?
@@ -31,10 +31,11 @@ package struct LogCheck {
         var aborted: [AbortedTransaction] = []
     }
 
-    /// `isOnline` says that a broker uses the log directory, `isClean` that the last run ended with a clean shutdown. Without that
-    /// the file of leader epochs counts only below `recoveryPoint`. `only` is the base offset of the one segment to check.
+    /// `isOnline` says that a broker uses the log directory, `isClean` that the last run ended with a clean shutdown.
+    /// Without that the file of leader epochs counts only below `recoveryPoint`. `only` is the base offset of the one
+    /// segment to check.
     package init(
-        _ directory: String, _ fileSystem: any FileSystem, isOnline: Bool, isClean: Bool, recoveryPoint: Offset,
+        _ directory: String, fileSystem: any FileSystem, isOnline: Bool, isClean: Bool, recoveryPoint: Offset,
         only: Offset? = nil
     ) {
         self.directory = directory
@@ -53,12 +54,13 @@ package struct LogCheck {
         for (index, base) in bases.enumerated() where only == nil || only == base {
             let next = index + 1 < bases.count ? bases[index + 1] : nil
             do throws(StorageError) {
-                try check(base, next: next, files.filter { $0.base == base }.map(\.kind))
+                try check(base, next: next, kinds: files.filter { $0.base == base }.map(\.kind))
             } catch .file(let error) where isOnline && error.kind == .notFound {
                 // The broker has removed the segment.
             } catch {
-                let path = directory + "/" + SegmentFiles.name(base, .log)
-                report.findings.append(LogFinding(.unreadable, path, offset: base, "cannot be read: \(error)"))
+                let path = directory + "/" + SegmentFiles.name(base, kind: .log)
+                report.findings.append(
+                    LogFinding(.unreadable, path: path, offset: base, text: "cannot be read: \(error)"))
             }
         }
         for file in files where file.kind == .producerSnapshot && only == nil { try checkSnapshot(file.base) }
@@ -73,35 +75,37 @@ package struct LogCheck {
 
     private mutating func checkSwap() throws(StorageError) {
         do throws(StorageError) {
-            try SegmentSwap.check(directory, fileSystem)
+            try SegmentSwap.check(directory, fileSystem: fileSystem)
         } catch {
             guard case .corrupt(let path, let position, let reason) = error else { throw error }
             report.findings.append(
                 LogFinding(
-                    .compaction, path, position: position,
-                    "\(reason); a node does not open the log; repair restores the segments that this one was to replace"))
+                    .compaction, path: path, position: position,
+                    text:
+                        "\(reason); a node does not open the log; repair restores the segments that this one was to replace"
+                ))
         }
     }
 
     private mutating func readEpochs() {
         do throws(StorageError) {
-            epochs = try LeaderEpochs(reading: directory, fileSystem) ?? LeaderEpochs()
+            epochs = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         } catch {
             let path = directory + "/" + LeaderEpochs.fileName
             report.findings.append(
-                LogFinding(.leaderEpochs, path, "\(error); it can be made anew from the batches"))
+                LogFinding(.leaderEpochs, path: path, text: "\(error); it can be made anew from the batches"))
         }
     }
 
     // MARK: Batches
 
-    private mutating func check(_ base: Offset, next: Offset?, _ kinds: [SegmentFileKind]) throws(StorageError) {
-        let path = directory + "/" + SegmentFiles.name(base, .log)
+    private mutating func check(_ base: Offset, next: Offset?, kinds: [SegmentFileKind]) throws(StorageError) {
+        let path = directory + "/" + SegmentFiles.name(base, kind: .log)
         let (file, size) = try fileSystem.storage.openWithSize(path)
         // An index entry cannot have an offset farther from the base offset. A start rejects such a batch.
         let bound = min(next ?? Offset(.max), base + Int64(Int32.max) + 1)
         var walk = SegmentWalk(
-            file, SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: bound,
+            file, start: SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: bound,
             epochs: epochs, epochsEnd: report.epochsEnd)
         var found = Batches()
         if report.segments > 0, report.end < base { report.gaps.append(report.end..<base) }
@@ -112,15 +116,15 @@ package struct LogCheck {
         report.end = max(report.end, base)
         while let step = try walk.next() {
             switch step {
-            case .batch(let batch, let position): checkBatch(batch, at: position, path, &found)
-            case .damage(let damage): addDamage(damage, path, isLast: next == nil, size: size, bound: bound)
+            case .batch(let batch, let position): checkBatch(batch, at: position, path: path, found: &found)
+            case .damage(let damage): addDamage(damage, path: path, isLast: next == nil, size: size, bound: bound)
             }
         }
         guard next != nil || isAtRest else { return }
-        try checkIndexes(base, found, kinds)
+        try checkIndexes(base, found: found, kinds: kinds)
     }
 
-    private mutating func checkBatch(_ batch: RecordBatch, at position: Int, _ path: String, _ found: inout Batches) {
+    private mutating func checkBatch(_ batch: RecordBatch, at position: Int, path: String, found: inout Batches) {
         let header = batch.header
         report.batches += 1
         report.records += Int(header.recordCount)
@@ -128,18 +132,20 @@ package struct LogCheck {
         lastChecksum = header.crc
         found.starts.append((position, header))
         if let aborted = producers.record(batch, isReplay: true) { found.aborted.append(aborted) }
-        if header.baseOffset < report.epochsEnd, let known = epochs.epoch(at: header.baseOffset), known != header.leaderEpoch,
+        if header.baseOffset < report.epochsEnd, let known = epochs.epoch(at: header.baseOffset),
+            known != header.leaderEpoch,
             reportedEpochs.insert(header.leaderEpoch).inserted
         {
             report.findings.append(
                 LogFinding(
-                    .leaderEpochs, directory + "/" + LeaderEpochs.fileName, offset: header.baseOffset,
-                    "says epoch \(known) wrote offset \(header.baseOffset), and its batch says \(header.leaderEpoch);"
+                    .leaderEpochs, path: directory + "/" + LeaderEpochs.fileName, offset: header.baseOffset,
+                    text:
+                        "says epoch \(known) wrote offset \(header.baseOffset), and its batch says \(header.leaderEpoch);"
                         + " one of the two is wrong, and no record is lost"))
         }
     }
 
-    private mutating func addDamage(_ damage: Damage, _ path: String, isLast: Bool, size: Int, bound: Offset) {
+    private mutating func addDamage(_ damage: Damage, path: String, isLast: Bool, size: Int, bound: Offset) {
         let isEnd = isLast && damage.bytes.upperBound == size
         // It may be a running write.
         if isEnd, isOnline { return }
@@ -151,9 +157,9 @@ package struct LogCheck {
             isEnd && !isAtRest
             ? "a start after a crash cuts it off" : "consumers do not get them, and this file cannot restore them"
         var finding = LogFinding(
-            isEnd ? .damagedEnd : .damagedBatch, path, position: damage.bytes.lowerBound,
+            isEnd ? .damagedEnd : .damagedBatch, path: path, position: damage.bytes.lowerBound,
             offset: damage.offsets.lowerBound,
-            "\(damage.cause): \(damage.bytes.count) bytes, \(offsets); \(meaning)")
+            text: "\(damage.cause): \(damage.bytes.count) bytes, \(offsets); \(meaning)")
         finding.damage = damage
         // The numbers before the damage. `reportRemaining` turns them into those after it.
         finding.batchesAfter = report.batches
@@ -176,7 +182,9 @@ package struct LogCheck {
         guard let cause = scanner.cause else { return }
         report.findings.append(
             LogFinding(
-                .metadataSnapshot, path, position: scanner.position,
-                "\(cause); a start that needs this snapshot fails, one that finds a newer or an older good one does not"))
+                .metadataSnapshot, path: path, position: scanner.position,
+                text:
+                    "\(cause); a start that needs this snapshot fails, one that finds a newer or an older good one does not"
+            ))
     }
 }

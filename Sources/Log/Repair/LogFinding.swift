@@ -36,7 +36,7 @@ package struct LogFinding: Hashable, Sendable {
     package var batchesAfter = 0
     package var recordsAfter = 0
 
-    init(_ kind: Kind, _ path: String, position: Int? = nil, offset: Offset? = nil, _ text: String) {
+    init(_ kind: Kind, path: String, position: Int? = nil, offset: Offset? = nil, text: String) {
         self.kind = kind
         self.path = path
         self.position = position

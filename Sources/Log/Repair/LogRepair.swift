@@ -1,11 +1,11 @@
 // Repair of a partition directory, while no broker uses it.
 //
-// Order, so that a crash at any point loses nothing: first copy the damaged bytes to a file and sync it; then write the segment
-// again without them and replace it as compaction does (`SegmentSwap`), or truncate it; last rebuild the derived files from the
-// batches. A second run continues after an interruption.
+// Order, so that a crash at any point loses nothing: first copy the damaged bytes to a file and sync it; then write the
+// segment again without them and replace it as compaction does (`SegmentSwap`), or truncate it; last rebuild the
+// derived files from the batches. A second run continues after an interruption.
 //
-// In the end all files of the log are synced. The caller must write the log end offset as recovery point, since recovery takes a
-// gap above that for lost records.
+// In the end all files of the log are synced. The caller must write the log end offset as recovery point, since
+// recovery takes a gap above that for lost records.
 
 package import Basics
 import Bytes
@@ -23,19 +23,20 @@ package struct LogRepair {
     /// The suffix of files with removed bytes.
     package static let savedSuffix = KeptFiles.suffix
 
-    /// Finishes an interrupted replacement of segments, or undoes it if the new segment is damaged. To be called before the check.
-    /// Returns what was undone, one line each.
+    /// Finishes an interrupted replacement of segments, or undoes it if the new segment is damaged. To be called before
+    /// the check. Returns what was undone, one line each.
     @discardableResult
     package static func finishInterrupted(
-        _ directory: String, _ fileSystem: any FileSystem
+        _ directory: String, fileSystem: any FileSystem
     ) throws(StorageError) -> [String] {
         var actions: [String] = []
         while true {
             do throws(StorageError) {
-                try SegmentSwap.recover(directory, fileSystem)
+                try SegmentSwap.recover(directory, fileSystem: fileSystem)
                 return actions
             } catch {
-                guard case .corrupt(let path, _, let reason) = error, let repair = SwapRepair(path, in: directory, fileSystem)
+                guard case .corrupt(let path, _, let reason) = error,
+                    let repair = SwapRepair(path, in: directory, fileSystem: fileSystem)
                 else { throw error }
                 actions.append(try repair.run(reason))
             }
@@ -51,7 +52,7 @@ package struct LogRepair {
 
     /// Creates the repair of the findings of `report`.
     package init(
-        _ directory: String, _ fileSystem: any FileSystem, _ report: LogReport,
+        _ directory: String, fileSystem: any FileSystem, report: LogReport,
         configuration: LogConfiguration = LogConfiguration()
     ) {
         self.directory = directory
@@ -59,7 +60,7 @@ package struct LogRepair {
         self.report = report
         self.configuration = configuration
         // The segment does not grow, and no batch may be left out.
-        self.configuration.fileBytesMax = .max
+        self.configuration.maxFileBytes = .max
     }
 
     /// Runs the repair. Returns the new log end offset. `mode` may be nil if no batch is damaged.
@@ -70,7 +71,8 @@ package struct LogRepair {
             for base in Set(damaged.compactMap { base(of: $0.path) }).sorted() {
                 try rewrite(base, without: damaged.filter { self.base(of: $0.path) == base }.compactMap(\.damage))
             }
-        case .truncate: if let first = damaged.first, let damage = first.damage { try truncate(first.path, damage) }
+        case .truncate:
+            if let first = damaged.first, let damage = first.damage { try truncate(first.path, damage: damage) }
         case nil: precondition(damaged.isEmpty, "a damaged batch asks for a decision")
         }
         let isCut = mode == .truncate && !damaged.isEmpty
@@ -80,87 +82,91 @@ package struct LogRepair {
         return end
     }
 
-    /// Adds the epochs of all batches, `found`, to the file of leader epochs, which must have them below the recovery point. From
-    /// `end` on it did not count.
+    /// Adds the epochs of all batches, `found`, to the file of leader epochs, which must have them below the recovery
+    /// point. From `end` on it did not count.
     private func completeEpochs(_ found: LeaderEpochs, from end: Offset) throws(StorageError) {
-        let before = try LeaderEpochs(reading: directory, fileSystem) ?? LeaderEpochs()
+        let before = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         var epochs = before
         epochs.truncate(to: end)
         for entry in found.entries { epochs.learn(entry.epoch, at: entry.start) }
-        if epochs != before { try epochs.write(to: directory, fileSystem) }
+        if epochs != before { try epochs.write(to: directory, fileSystem: fileSystem) }
     }
 
     private func base(of path: String) -> Offset? {
         path.split(separator: "/").last.flatMap { SegmentFiles.parse(String($0)) }?.base
     }
 
-    private func path(_ base: Offset, _ kind: SegmentFileKind) -> String {
-        directory + "/" + SegmentFiles.name(base, kind)
+    private func path(_ base: Offset, kind: SegmentFileKind) -> String {
+        directory + "/" + SegmentFiles.name(base, kind: kind)
     }
 
-    private func bases() throws(StorageError) -> [Offset] { try LogVerification.segments(in: directory, fileSystem) }
+    private func bases() throws(StorageError) -> [Offset] {
+        try LogVerification.segments(in: directory, fileSystem: fileSystem)
+    }
 
     // MARK: Keeping
 
     /// Copies `range` of a file to a new file beside it, and syncs that.
-    private mutating func save(_ path: String, _ range: Range<Int>) throws(StorageError) {
-        let target = try KeptFiles(directory, fileSystem).copy(range, of: path)
+    private mutating func save(_ path: String, range: Range<Int>) throws(StorageError) {
+        let target = try KeptFiles(directory, fileSystem: fileSystem).copy(range, of: path)
         actions.append("kept \(range.count) bytes in \(target)")
     }
 
     // MARK: Dropping
 
     private mutating func rewrite(_ base: Offset, without damages: [Damage]) throws(StorageError) {
-        let log = path(base, .log)
-        for damage in damages { try save(log, damage.bytes) }
+        let log = path(base, kind: .log)
+        for damage in damages { try save(log, range: damage.bytes) }
         let (file, size) = try fileSystem.storage.openWithSize(log)
-        var cleaned = try CleanedSegment(at: base, in: directory, fileSystem, configuration)
-        let index = try CheckpointFile.content(path(base, .transactionIndex), fileSystem) ?? .empty
+        var cleaned = try CleanedSegment(at: base, in: directory, fileSystem: fileSystem, configuration: configuration)
+        let index = try CheckpointFile.content(path(base, kind: .transactionIndex), fileSystem: fileSystem) ?? .empty
         let aborted = (try? TransactionIndex.decode(index)) ?? []
         var position = 0
         for damage in damages.sorted(by: { $0.bytes.lowerBound < $1.bytes.lowerBound }) {
-            try copy(file, position..<damage.bytes.lowerBound, base, &cleaned)
+            try copy(file, range: position..<damage.bytes.lowerBound, base: base, cleaned: &cleaned)
             position = damage.bytes.upperBound
         }
-        try copy(file, position..<size, base, &cleaned)
+        try copy(file, range: position..<size, base: base, cleaned: &cleaned)
         _ = try cleaned.finish(aborted)
         try SegmentSwap.rename(
-            base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem)
-        try remove(base, [.log, .offsetIndex, .timeIndex, .transactionIndex])
-        try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem)
+            base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem: fileSystem)
+        try remove(base, kinds: [.log, .offsetIndex, .timeIndex, .transactionIndex])
+        try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
         actions.append("rewrote \(log) without \(damages.count) damaged ranges")
     }
 
     private func copy(
-        _ file: any File, _ range: Range<Int>, _ base: Offset, _ cleaned: inout CleanedSegment
+        _ file: any File, range: Range<Int>, base: Offset, cleaned: inout CleanedSegment
     ) throws(StorageError) {
         var scanner = SegmentScanner(file, from: range.lowerBound, offset: base, fileSize: range.upperBound)
         while let batch = try scanner.next() { try cleaned.append(batch) }
         if let cause = scanner.cause {
-            throw .corrupt(path: path(base, .log), position: scanner.position, reason: "\(cause), since it was checked")
+            throw .corrupt(
+                path: path(base, kind: .log), position: scanner.position, reason: "\(cause), since it was checked")
         }
     }
 
-    private func remove(_ base: Offset, _ kinds: [SegmentFileKind]) throws(StorageError) {
-        for kind in kinds where try fileSystem.storage.attributes(path(base, kind)) != nil {
-            try fileSystem.storage.remove(path(base, kind))
+    private func remove(_ base: Offset, kinds: [SegmentFileKind]) throws(StorageError) {
+        for kind in kinds where try fileSystem.storage.attributes(path(base, kind: kind)) != nil {
+            try fileSystem.storage.remove(path(base, kind: kind))
         }
         try fileSystem.storage.syncDirectory(directory)
     }
 
     // MARK: Cutting
 
-    /// Truncates the log at `damage`. Removes later segments first, from the last one on, so that an interruption leaves no gap.
-    private mutating func truncate(_ log: String, _ damage: Damage) throws(StorageError) {
+    /// Truncates the log at `damage`. Removes later segments first, from the last one on, so that an interruption
+    /// leaves no gap.
+    private mutating func truncate(_ log: String, damage: Damage) throws(StorageError) {
         guard let base = base(of: log) else { return }
         for later in try bases().reversed() where later > base {
-            let old = path(later, .log)
-            let kept = try KeptFiles(directory, fileSystem).rename(old)
-            try remove(later, SegmentFileKind.allCases.filter { $0 != .log })
+            let old = path(later, kind: .log)
+            let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(old)
+            try remove(later, kinds: SegmentFileKind.allCases.filter { $0 != .log })
             actions.append("removed \(old) from the log, and kept it as \(kept)")
         }
-        let (file, size) = try fileSystem.storage.openWithSize(log, .update)
-        try save(log, damage.bytes.lowerBound..<size)
+        let (file, size) = try fileSystem.storage.openWithSize(log, mode: .update)
+        try save(log, range: damage.bytes.lowerBound..<size)
         try file.storage.truncate(to: damage.bytes.lowerBound)
         try file.storage.sync()
         actions.append("truncated \(log) at byte \(damage.bytes.lowerBound)")
@@ -178,7 +184,7 @@ package struct LogRepair {
         }
         for finding in report.findings where finding.kind == .producerSnapshot {
             guard let base = base(of: finding.path) else { continue }
-            try remove(base, [.producerSnapshot])
+            try remove(base, kinds: [.producerSnapshot])
             actions.append("removed \(finding.path); the next start makes the producers anew")
         }
         var rebuild = IndexRebuild(configuration)
@@ -186,19 +192,20 @@ package struct LogRepair {
         let needsEpochs = report.findings.contains { $0.kind == .leaderEpochs && $0.offset == nil }
         guard needsEpochs || !wrong.isEmpty else { return }
         for base in all {
-            let (file, size) = try fileSystem.storage.openWithSize(path(base, .log))
+            let (file, size) = try fileSystem.storage.openWithSize(path(base, kind: .log))
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             rebuild.begin(base)
             while let batch = try scanner.next() { rebuild.add(batch) }
             guard wrong.contains(base) else { continue }
-            try remove(base, [.transactionIndex])
+            try remove(base, kinds: [.transactionIndex])
             for (kind, content) in rebuild.contents() {
-                try CheckpointFile.replace(SegmentFiles.name(base, kind), in: directory, with: content, fileSystem)
+                try CheckpointFile.replace(
+                    SegmentFiles.name(base, kind: kind), in: directory, with: content, fileSystem: fileSystem)
             }
-            actions.append("rebuilt the indexes of \(path(base, .log))")
+            actions.append("rebuilt the indexes of \(path(base, kind: .log))")
         }
         guard needsEpochs else { return }
-        try rebuild.epochs.write(to: directory, fileSystem)
+        try rebuild.epochs.write(to: directory, fileSystem: fileSystem)
         actions.append("made \(directory)/\(LeaderEpochs.fileName) anew")
     }
 
@@ -208,7 +215,7 @@ package struct LogRepair {
         var epochs = LeaderEpochs()
         for base in try bases() {
             end = max(end, base)
-            let (file, size) = try fileSystem.storage.openWithSize(path(base, .log), .update)
+            let (file, size) = try fileSystem.storage.openWithSize(path(base, kind: .log), mode: .update)
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             while let batch = try scanner.next() {
                 end = batch.header.nextOffset
@@ -216,8 +223,8 @@ package struct LogRepair {
             }
             try file.storage.sync()
             for kind in [SegmentFileKind.offsetIndex, .timeIndex, .transactionIndex]
-            where try fileSystem.storage.attributes(path(base, kind)) != nil {
-                try fileSystem.storage.open(path(base, kind), .update).storage.sync()
+            where try fileSystem.storage.attributes(path(base, kind: kind)) != nil {
+                try fileSystem.storage.open(path(base, kind: kind), mode: .update).storage.sync()
             }
         }
         try fileSystem.storage.syncDirectory(directory)
@@ -245,7 +252,7 @@ private struct IndexRebuild {
     }
 
     mutating func add(_ batch: RecordBatch) {
-        let admission = tail.advance(batch.header, configuration, mayRoll: false)
+        let admission = tail.advance(batch.header, configuration: configuration, mayRoll: false)
         if let entry = admission.offsetEntry { offsets.append(entry) }
         if let entry = admission.timeEntry { times.append(entry) }
         epochs.learn(batch.header.leaderEpoch, at: batch.header.baseOffset)

@@ -1,6 +1,7 @@
-// Repair of a log with a damaged `.swap` segment, which compaction had written to replace others (`SegmentSwap`). A node does not open
-// such a log: it cannot tell which of the segments has which records. If the old segments still have all records, also as `.deleted`
-// files, they are restored. If they are gone, the compacted segment replaces them, and is then checked like any other.
+// Repair of a log with a damaged `.swap` segment, which compaction had written to replace others (`SegmentSwap`). A
+// node does not open such a log: it cannot tell which of the segments has which records. If the old segments still have
+// all records, also as `.deleted` files, they are restored. If they are gone, the compacted segment replaces them, and
+// is then checked like any other.
 
 import Basics
 import Bytes
@@ -23,7 +24,7 @@ struct SwapRepair {
     }
 
     /// Returns nil unless `path` is that of a .log file with the suffix `.swap`.
-    init?(_ path: String, in directory: String, _ fileSystem: any FileSystem) {
+    init?(_ path: String, in directory: String, fileSystem: any FileSystem) {
         guard let name = path.split(separator: "/").last,
             let file = SegmentFiles.parse(String(name), suffix: SegmentFiles.swapSuffix), file.kind == .log
         else { return nil }
@@ -37,25 +38,27 @@ struct SwapRepair {
     func run(_ reason: String) throws(StorageError) -> String {
         let sources = try sources()
         guard sources.first?.base == base else {
-            try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem)
+            try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)
             return "\(path) is damaged, but the segments that it was to replace are gone: it took their place"
         }
         guard try hasAll(sources) else {
-            let old = directory + "/" + SegmentFiles.name(base, .log)
+            let old = directory + "/" + SegmentFiles.name(base, kind: .log)
             throw .malformed(
                 path: path,
-                reason: "\(reason), and the segments that it was to replace lack records that it has. Move one of the two out of"
+                reason:
+                    "\(reason), and the segments that it was to replace lack records that it has. Move one of the two out of"
                     + " the folder, and repair again: without \(old) the good records of the compacted segment stay, without \(path)"
                     + " those of the old segments")
         }
         try restore(sources)
-        let kept = try KeptFiles(directory, fileSystem).rename(path)
+        let kept = try KeptFiles(directory, fileSystem: fileSystem).rename(path)
         for kind in SegmentFileKind.allCases {
-            let index = directory + "/" + SegmentFiles.name(base, kind) + SegmentFiles.swapSuffix
+            let index = directory + "/" + SegmentFiles.name(base, kind: kind) + SegmentFiles.swapSuffix
             try fileSystem.storage.removeIfPresent(index)
         }
         try fileSystem.storage.syncDirectory(directory)
-        return "undid an interrupted compaction, since its new segment is damaged; no record is lost; kept the segment as \(kept)"
+        return
+            "undid an interrupted compaction, since its new segment is damaged; no record is lost; kept the segment as \(kept)"
     }
 
     /// The segments from `base` on, as they were before the replacement began.
@@ -72,13 +75,14 @@ struct SwapRepair {
         for (base, isDeleted) in isDeleted.sorted(by: { $0.key < $1.key }) where base >= self.base {
             // The files of an earlier compaction may not have been removed yet.
             if isDeleted, let last = found.last, base < last.end { continue }
-            let name = directory + "/" + SegmentFiles.name(base, .log) + (isDeleted ? SegmentFiles.deletedSuffix : "")
-            found.append(Source(base: base, end: try end(of: name, base), isDeleted: isDeleted))
+            let name =
+                directory + "/" + SegmentFiles.name(base, kind: .log) + (isDeleted ? SegmentFiles.deletedSuffix : "")
+            found.append(Source(base: base, end: try end(of: name, base: base), isDeleted: isDeleted))
         }
         return found
     }
 
-    private func end(of path: String, _ base: Offset) throws(StorageError) -> Offset {
+    private func end(of path: String, base: Offset) throws(StorageError) -> Offset {
         let (file, size) = try fileSystem.storage.openWithSize(path)
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         var end = base
@@ -86,16 +90,19 @@ struct SwapRepair {
         return end
     }
 
-    /// Whether `sources` have each good batch of the compacted segment except the last. No checksum covers the offset of the last batch,
-    /// so the offset itself may be the damage.
+    /// Whether `sources` have each good batch of the compacted segment except the last. No checksum covers the offset
+    /// of the last batch, so the offset itself may be the damage.
     private func hasAll(_ sources: [Source]) throws(StorageError) -> Bool {
         let (file, size) = try fileSystem.storage.openWithSize(path)
         var walk = SegmentWalk(
-            file, SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: Offset(.max), epochs: LeaderEpochs())
+            file, start: SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: Offset(.max),
+            epochs: LeaderEpochs())
         var previous: BatchHeader?
         while let step = try walk.next() {
             guard case .batch(let batch, _) = step else { continue }
-            if let previous, !sources.contains(where: { $0.base <= previous.baseOffset && previous.nextOffset <= $0.end }) {
+            if let previous,
+                !sources.contains(where: { $0.base <= previous.baseOffset && previous.nextOffset <= $0.end })
+            {
                 return false
             }
             previous = batch.header
@@ -103,11 +110,12 @@ struct SwapRepair {
         return true
     }
 
-    /// Removes the suffix `.deleted` from the files of the segments. The .log files come first: a start removes an index without one.
+    /// Removes the suffix `.deleted` from the files of the segments. The .log files come first: a start removes an
+    /// index without one.
     private func restore(_ sources: [Source]) throws(StorageError) {
         for source in sources where source.isDeleted {
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot {
-                let path = directory + "/" + SegmentFiles.name(source.base, kind)
+                let path = directory + "/" + SegmentFiles.name(source.base, kind: kind)
                 guard try fileSystem.storage.attributes(path + SegmentFiles.deletedSuffix) != nil else { continue }
                 try fileSystem.storage.rename(path + SegmentFiles.deletedSuffix, to: path)
             }

@@ -8,7 +8,7 @@ import Records
 enum BatchSearch {
     /// Returns the first position in `range` of a complete batch with a valid checksum and offsets inside `offsets`.
     static func goodBatch(
-        in file: any File, _ range: Range<Int>, offsets: Range<Offset>
+        in file: any File, range: Range<Int>, offsets: Range<Offset>
     ) throws(StorageError) -> Int? {
         var start = range.lowerBound
         while start + BatchHeader.size <= range.upperBound {

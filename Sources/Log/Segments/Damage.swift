@@ -1,7 +1,7 @@
 // Which bytes of a segment have been verified, and which of them are damaged.
 //
-// Bytes that this process appended were validated before. Bytes that were in the file at the start are verified once before a read
-// returns them (`SegmentReading`). Damage is remembered until the process ends.
+// Bytes that this process appended were validated before. Bytes that were in the file at the start are verified once
+// before a read returns them (`SegmentReading`). Damage is remembered until the process ends.
 
 package import Basics
 import Bytes
@@ -111,7 +111,8 @@ struct VerifiedRanges: Sendable {
             damages.insert(damage, at: index)
         case .batch(let batch, let position):
             let end = position + batch.bytes.count
-            record(Span(bytes: position..<end, nextOffset: batch.header.nextOffset, leaderEpoch: batch.header.leaderEpoch))
+            record(
+                Span(bytes: position..<end, nextOffset: batch.header.nextOffset, leaderEpoch: batch.header.leaderEpoch))
         }
     }
 

@@ -1,9 +1,9 @@
-// The end of a log, and the decisions that each appended batch needs: whether a new segment begins, and whether the batch gets index
-// entries. A plain value without files.
+// The end of a log, and the decisions that each appended batch needs: whether a new segment begins, and whether the
+// batch gets index entries. A plain value without files.
 //
-// The rules are those of Kafka, whose tools read these files. A segment ends when it is full, when its records span `segment.ms`, when an
-// index is full, or when a relative offset would not fit in 31 bits. A batch gets an index entry when more than `index.interval.bytes`
-// were written since the last one.
+// The rules are those of Kafka, whose tools read these files. A segment ends when it is full, when its records span
+// `segment.ms`, when an index is full, or when a relative offset would not fit in 31 bits. A batch gets an index entry
+// when more than `index.interval.bytes` were written since the last one.
 
 package import Basics
 import Bytes
@@ -19,7 +19,8 @@ package struct LogTail: Hashable, Sendable {
     package var segmentSize = 0
     /// Timestamp of the first batch in the active segment; nil while it is empty.
     package var firstTimestamp: Timestamp?
-    /// When this process first appended to the active segment: counts for `segment.ms` if its records have no timestamps.
+    /// When this process first appended to the active segment: counts for `segment.ms` if its records have no
+    /// timestamps.
     var begun: Instant?
     /// Greatest timestamp in the active segment and the last offset of the batch that holds it.
     package var maxTimestamp: Timestamp = .none
@@ -48,18 +49,19 @@ package struct LogTail: Hashable, Sendable {
         package var timeEntry: TimeIndex.Entry?
     }
 
-    private func mustRoll(before batch: BatchHeader, _ configuration: LogConfiguration, _ now: Instant?) -> Bool {
+    private func mustRoll(before batch: BatchHeader, configuration: LogConfiguration, now: Instant?) -> Bool {
         // Also if the segment is empty: the first batch of a compacted log may be far from the base offset.
         if batch.lastOffset - segmentBase > Int64(Int32.max) { return true }
         guard segmentSize > 0 else { return false }
         if segmentSize + batch.byteCount > configuration.segmentBytes { return true }
-        if offsetEntryCount >= configuration.offsetIndexEntriesMax { return true }
-        if timeEntryCount >= configuration.timeIndexEntriesMax - 1 { return true }
-        return age(with: batch, now) > configuration.segmentAge - configuration.jitter(at: segmentBase)
+        if offsetEntryCount >= configuration.maxOffsetIndexEntries { return true }
+        if timeEntryCount >= configuration.maxTimeIndexEntries - 1 { return true }
+        return age(with: batch, now: now) > configuration.segmentAge - configuration.jitter(at: segmentBase)
     }
 
-    /// The time that the segment spans with `batch`: that of its timestamps, or of the clock if the first record has none.
-    private func age(with batch: BatchHeader, _ now: Instant?) -> Duration {
+    /// The time that the segment spans with `batch`: that of its timestamps, or of the clock if the first record has
+    /// none.
+    private func age(with batch: BatchHeader, now: Instant?) -> Duration {
         guard let firstTimestamp, firstTimestamp.milliseconds >= 0 else {
             guard let now, let begun else { return .zero }
             return now - begun
@@ -68,14 +70,16 @@ package struct LogTail: Hashable, Sendable {
     }
 
     /// Whether `batch` may follow: its offsets are valid, and not below the log end offset.
-    package func isContinued(by batch: BatchHeader) -> Bool { batch.hasPossibleOffsets && batch.baseOffset >= endOffset }
+    package func isContinued(by batch: BatchHeader) -> Bool {
+        batch.hasPossibleOffsets && batch.baseOffset >= endOffset
+    }
 
-    /// Advances by `batch`, which continues the log. `mayRoll` is false for batches that are in one file already, and `now` is nil for
-    /// batches that were in the log before.
+    /// Advances by `batch`, which continues the log. `mayRoll` is false for batches that are in one file already, and
+    /// `now` is nil for batches that were in the log before.
     package mutating func advance(
-        _ batch: BatchHeader, _ configuration: LogConfiguration, mayRoll: Bool = true, at now: Instant? = nil
+        _ batch: BatchHeader, configuration: LogConfiguration, mayRoll: Bool = true, at now: Instant? = nil
     ) -> Admission {
-        let rolls = mayRoll && mustRoll(before: batch, configuration, now)
+        let rolls = mayRoll && mustRoll(before: batch, configuration: configuration, now: now)
         if rolls { beginSegment(at: batch.baseOffset) }
         if begun == nil { begun = now }
         var admission = Admission(rolls: rolls, position: segmentSize)
@@ -124,10 +128,10 @@ package struct LogTail: Hashable, Sendable {
         endOffset = max(end, base)
     }
 
-    /// Sets the tail to the batch of the last index entry, where the scan of the segment begins. If the entry does not match the .log
-    /// file, empties both indexes, and the scan begins at the start.
+    /// Sets the tail to the batch of the last index entry, where the scan of the segment begins. If the entry does not
+    /// match the .log file, empties both indexes, and the scan begins at the start.
     mutating func resume(
-        behind offsets: inout OffsetIndex, _ times: inout TimeIndex, file: any File, fileSize: Int
+        behind offsets: inout OffsetIndex, times: inout TimeIndex, file: any File, fileSize: Int
     ) throws(StorageError) {
         let head = fileSize >= BatchHeader.size ? try file.storage.read(at: 0, count: BatchHeader.size) : .empty
         if let lastOffset = try offsets.last() {

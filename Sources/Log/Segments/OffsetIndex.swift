@@ -45,37 +45,38 @@ package struct OffsetIndexEntry: SparseIndexEntry {
 }
 
 extension SparseIndex where IndexEntry == OffsetIndexEntry {
-    /// The entries next to `relativeOffset`: the last one at or below it, with its number (-1 if there is none), and the
-    /// first one above.
+    /// The entries next to `relativeOffset`: the last one at or below it, with its number (-1 if there is none), and
+    /// the first one above.
     package func neighbors(
         of relativeOffset: Int64, mayWait: Bool = true
     ) throws(StorageError) -> (number: Int, below: Entry?, above: Entry?) {
         var resident = 0..<0
-        let above = try count(mayWait, &resident) { Int64($0.relativeOffset) <= relativeOffset }
+        let above = try count(mayWait, resident: &resident) { Int64($0.relativeOffset) <= relativeOffset }
         return (
-            above - 1, above == 0 ? nil : try entry(at: above - 1, mayWait, &resident),
-            above == count ? nil : try entry(at: above, mayWait, &resident)
+            above - 1, above == 0 ? nil : try entry(at: above - 1, mayWait: mayWait, resident: &resident),
+            above == count ? nil : try entry(at: above, mayWait: mayWait, resident: &resident)
         )
     }
 
     /// The position that the last entry before `position` points to; 0 if there is none.
     package func position(before position: Int, mayWait: Bool) throws(StorageError) -> Int {
         var resident = 0..<0
-        let below = try count(mayWait, &resident) { Int($0.position) < position }
-        return below == 0 ? 0 : max(0, Int(try entry(at: below - 1, mayWait, &resident).position))
+        let below = try count(mayWait, resident: &resident) { Int($0.position) < position }
+        return below == 0 ? 0 : max(0, Int(try entry(at: below - 1, mayWait: mayWait, resident: &resident).position))
     }
 
     /// The relative offset of the first entry that points to `position` or after it; nil if none does.
     package func relativeOffset(atOrAfter position: Int, mayWait: Bool) throws(StorageError) -> Int32? {
         var resident = 0..<0
-        let below = try count(mayWait, &resident) { Int($0.position) < position }
-        return below == count ? nil : try entry(at: below, mayWait, &resident).relativeOffset
+        let below = try count(mayWait, resident: &resident) { Int($0.position) < position }
+        return below == count ? nil : try entry(at: below, mayWait: mayWait, resident: &resident).relativeOffset
     }
 }
 
 extension OffsetIndexEntry {
-    /// Reads the batch of the entry from the .log file of the segment at `base`. Returns nil if there is none with a valid checksum, or if
-    /// it does not match the entry. It may end below the entry's offset: Kafka writes one entry for several batches.
+    /// Reads the batch of the entry from the .log file of the segment at `base`. Returns nil if there is none with a
+    /// valid checksum, or if it does not match the entry. It may end below the entry's offset: Kafka writes one entry
+    /// for several batches.
     func batch(in file: any File, fileSize: Int, base: Offset) throws(StorageError) -> BatchHeader? {
         let start = Int(position)
         guard relativeOffset >= 0, start >= 0, start + BatchHeader.size <= fileSize else { return nil }

@@ -1,7 +1,7 @@
 // Searches in the indexes of a segment, reads of batch headers, and checks of what is in memory.
 //
-// With `mayWait: false` a function throws `.wouldBlock` instead of waiting for the disk. An index file that is not open counts as not in
-// memory.
+// With `mayWait: false` a function throws `.wouldBlock` instead of waiting for the disk. An index file that is not open
+// counts as not in memory.
 
 package import Basics
 import Bytes
@@ -12,23 +12,24 @@ import Synchronization
 extension Segment {
     /// Runs `body` with the offset index.
     func withOffsets<Result>(
-        mayWait: Bool, _ body: (OffsetIndex) throws(StorageError) -> Result
+        mayWait: Bool, body: (OffsetIndex) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        try withIndex(.offsetIndex, mayWait: mayWait, { $0.offsets }, { $0.offsets = $1 }, body)
+        try withIndex(.offsetIndex, mayWait: mayWait, part: { $0.offsets }, keep: { $0.offsets = $1 }, body: body)
     }
 
     /// Runs `body` with the time index.
     func withTimes<Result>(
-        mayWait: Bool, _ body: (TimeIndex) throws(StorageError) -> Result
+        mayWait: Bool, body: (TimeIndex) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        try withIndex(.timeIndex, mayWait: mayWait, { $0.times }, { $0.times = $1 }, body)
+        try withIndex(.timeIndex, mayWait: mayWait, part: { $0.times }, keep: { $0.times = $1 }, body: body)
     }
 
-    /// Runs `body` with the index that `part` finds open; otherwise opens its file, and calls `keep` to store it. An index in memory may
-    /// grow, so `body` runs with the lock held; a mapped one may wait for the disk, so it runs without.
+    /// Runs `body` with the index that `part` finds open; otherwise opens its file, and calls `keep` to store it. An
+    /// index in memory may grow, so `body` runs with the lock held; a mapped one may wait for the disk, so it runs
+    /// without.
     private func withIndex<Entry, Result>(
-        _ kind: SegmentFileKind, mayWait: Bool, _ part: (State) -> SparseIndex<Entry>?,
-        _ keep: (inout State, SparseIndex<Entry>) -> Void, _ body: (SparseIndex<Entry>) throws(StorageError) -> Result
+        _ kind: SegmentFileKind, mayWait: Bool, part: (State) -> SparseIndex<Entry>?,
+        keep: (inout State, SparseIndex<Entry>) -> Void, body: (SparseIndex<Entry>) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         let found = try state.withLock { state throws(StorageError) -> Result? in
             guard let index = part(state), !index.isMapped else { return nil }
@@ -36,22 +37,24 @@ extension Segment {
         }
         if let found { return found }
         let index = try opened(
-            part,
+            part: part,
             or: { () throws(StorageError) in
                 guard mayWait else { throw .file(.wouldBlock) }
-                let file = try store.open(base, kind, mayChange: false)
+                let file = try store.open(base, kind: kind, mayChange: false)
                 let size = try file.storage.size()
                 return SparseIndex<Entry>(window: try file.storage.window(count: size - size % Entry.byteCount))
-            }, keep)
+            }, keep: keep)
         return try body(index)
     }
 
     // MARK: Indexes
 
-    /// Returns the position where a scan for `offset` begins: the start of a batch that is not after it. That is 0 if the index does not
-    /// match the .log file.
+    /// Returns the position where a scan for `offset` begins: the start of a batch that is not after it. That is 0 if
+    /// the index does not match the .log file.
     package func scanStart(for offset: Offset) throws(StorageError) -> Int {
-        let entry = try withOffsets(mayWait: true) { index throws(StorageError) in try index.neighbors(of: offset - base).below }
+        let entry = try withOffsets(mayWait: true) { index throws(StorageError) in
+            try index.neighbors(of: offset - base).below
+        }
         guard let entry else { return 0 }
         let file = try file()
         let size = try file.storage.size()
@@ -69,7 +72,8 @@ extension Segment {
 
     /// The entry `number` of the offset index.
     func entry(_ number: Int, mayWait: Bool) throws(StorageError) -> OffsetIndex.Entry {
-        try withOffsets(mayWait: mayWait) { index throws(StorageError) in try index.entry(at: number, mayWait: mayWait) }
+        try withOffsets(mayWait: mayWait) { index throws(StorageError) in try index.entry(at: number, mayWait: mayWait)
+        }
     }
 
     /// Returns the position of the last index entry before `position`; 0 if there is none.
@@ -102,7 +106,10 @@ extension Segment {
     // MARK: Batches
 
     private func window() throws(StorageError) -> any ReadWindow {
-        try opened(byName: false, { $0.window }, or: { () throws(StorageError) in try file().storage.window(count: capacity) }) {
+        try opened(
+            byName: false, part: { $0.window },
+            or: { () throws(StorageError) in try file().storage.window(count: capacity) }
+        ) {
             $0.window = $1
         }
     }
@@ -153,11 +160,12 @@ extension Segment {
 
 /// Which bytes of a segment are in the page cache, as far as this process has found out.
 ///
-/// `isCached` is a cheap question to the system, but counts pages that are still being read. Its answer is enough for pages that were
-/// resident before. After missing pages the system reads ahead: the pages there are doubtful until `isResident` has checked each of them.
+/// `isCached` is a cheap question to the system, but counts pages that are still being read. Its answer is enough for
+/// pages that were resident before. After missing pages the system reads ahead: the pages there are doubtful until
+/// `isResident` has checked each of them.
 package struct ResidentBytes: Sendable {
     /// Within this distance after missing bytes others may still be read. The usual read-ahead of Linux is less.
-    package static let readAheadMax = 4 << 20
+    package static let maxReadAhead = 4 << 20
 
     private var resident: Range<Int>
     /// The part of `resident` that contains all bytes that were found missing since.
@@ -167,12 +175,14 @@ package struct ResidentBytes: Sendable {
     package init(from start: Int) { resident = start..<Int.max }
 
     /// Whether all of `range` was resident, and neither it nor the bytes shortly before it were found missing since.
-    package func covers(_ range: Range<Int>) -> Bool { range.clamped(to: resident) == range && !range.overlaps(doubtful) }
+    package func covers(_ range: Range<Int>) -> Bool {
+        range.clamped(to: resident) == range && !range.overlaps(doubtful)
+    }
 
     /// Records the result of a check of `range`.
     package mutating func record(_ range: Range<Int>, isResident: Bool) {
         if !isResident {
-            miss((range.lowerBound..<range.upperBound + ResidentBytes.readAheadMax).clamped(to: resident))
+            miss((range.lowerBound..<range.upperBound + ResidentBytes.maxReadAhead).clamped(to: resident))
         } else if range.lowerBound <= resident.upperBound, resident.lowerBound <= range.upperBound {
             resident = min(resident.lowerBound, range.lowerBound)..<max(resident.upperBound, range.upperBound)
             confirm(range)
@@ -184,7 +194,10 @@ package struct ResidentBytes: Sendable {
 
     private mutating func miss(_ range: Range<Int>) {
         guard !range.isEmpty else { return }
-        guard !doubtful.isEmpty else { return doubtful = range }
+        guard !doubtful.isEmpty else {
+            doubtful = range
+            return
+        }
         doubtful = min(doubtful.lowerBound, range.lowerBound)..<max(doubtful.upperBound, range.upperBound)
     }
 

@@ -1,6 +1,7 @@
 // One segment of a log: its .log file, how much of it readers may see, and its two indexes.
 //
-// The active segment grows at its end only. A read ends at the published size, never at that of the file. A sealed segment does not change.
+// The active segment grows at its end only. A read ends at the published size, never at that of the file. A sealed
+// segment does not change.
 
 package import Basics
 import Bytes
@@ -8,7 +9,8 @@ package import Environment
 import Records
 import Synchronization
 
-/// A segment, shared by the log and its readers. Its files are closed with the last reference, or when a sealed segment is idle.
+/// A segment, shared by the log and its readers. Its files are closed with the last reference, or when a sealed segment
+/// is idle.
 package final class Segment: Sendable {
     package let base: Offset
     let store: any SegmentStore
@@ -66,7 +68,8 @@ package final class Segment: Sendable {
     ) {
         self.handles = handles
         self.base = base
-        (store, localFiles) = (LocalSegmentStore(directory: directory, fileSystem: fileSystem), fileSystem)
+        store = LocalSegmentStore(directory: directory, fileSystem: fileSystem)
+        localFiles = fileSystem
         self.capacity = capacity
         self.foundSize = foundSize
         var state = State(foundSize: foundSize)
@@ -77,13 +80,16 @@ package final class Segment: Sendable {
         self.state = Mutex(state)
     }
 
-    /// A sealed segment with synced files, which are opened when they are first needed. `isChecked` says that this process wrote it.
+    /// A sealed segment with synced files, which are opened when they are first needed. `isChecked` says that this
+    /// process wrote it.
     package init(
-        sealedAt size: Int, base: Offset, in store: any SegmentStore, isChecked: Bool = false, handles: SegmentHandles? = nil
+        sealedAt size: Int, base: Offset, in store: any SegmentStore, isChecked: Bool = false,
+        handles: SegmentHandles? = nil
     ) {
         self.handles = handles
         self.base = base
-        (self.store, localFiles) = (store, (store as? LocalSegmentStore)?.fileSystem)
+        self.store = store
+        localFiles = (store as? LocalSegmentStore)?.fileSystem
         capacity = size
         foundSize = isChecked ? 0 : size
         state = Mutex(State(size: size, mayClose: true, foundSize: foundSize))
@@ -99,30 +105,32 @@ package final class Segment: Sendable {
 
     /// The .log file, opened if it is not open.
     package func file() throws(StorageError) -> any File {
-        try opened({ $0.file }, or: { () throws(StorageError) in try store.open(base, .log, mayChange: true) }) {
+        try opened(
+            part: { $0.file }, or: { () throws(StorageError) in try store.open(base, kind: .log, mayChange: true) }
+        ) {
             $0.file = $1
         }
     }
 
-    /// Returns what `part` finds open; otherwise calls `open`, and `keep` to store the result. `open` runs without the lock, since it may
-    /// wait for the disk, and event loops take the lock.
+    /// Returns what `part` finds open; otherwise calls `open`, and `keep` to store the result. `open` runs without the
+    /// lock, since it may wait for the disk, and event loops take the lock.
     func opened<Value>(
-        byName: Bool = true, _ part: (State) -> Value?, or open: () throws(StorageError) -> Value,
-        _ keep: (inout State, Value) -> Void
+        byName: Bool = true, part: (State) -> Value?, or open: () throws(StorageError) -> Value,
+        keep: (inout State, Value) -> Void
     ) throws(StorageError) -> Value {
         isUsed.store(true, ordering: .relaxed)
         if let known = state.withLock({ part($0) }) { return known }
-        let made: Result<Value, StorageError>
+        let created: Result<Value, StorageError>
         do throws(StorageError) {
-            made = .success(try open())
+            created = .success(try open())
         } catch {
-            made = .failure(error)
+            created = .failure(error)
         }
         return try listing { state throws(StorageError) in
             // Another thread may have opened it. And after `closeFiles` the opened file may be that of another segment.
             if let known = part(state) { return known }
             guard !byName || !state.areFilesClosed else { throw .closed }
-            let value = try made.get()
+            let value = try created.get()
             keep(&state, value)
             return value
         }
@@ -163,8 +171,9 @@ package final class Segment: Sendable {
     /// Whether idle files may be closed.
     package var mayClose: Bool { state.withLock { $0.mayClose } }
 
-    /// Forbids opening further files of the segment; open ones stay open. To be called before the files are renamed or removed. A
-    /// read that needs another file throws `.closed`, and is repeated with the segments that the log has then.
+    /// Forbids opening further files of the segment; open ones stay open. To be called before the files are renamed or
+    /// removed. A read that needs another file throws `.closed`, and is repeated with the segments that the log has
+    /// then.
     package func closeFiles() {
         state.withLock { state in
             state.areFilesClosed = true
@@ -188,7 +197,7 @@ package final class Segment: Sendable {
 
     private static let indexKinds: [SegmentFileKind] = [.offsetIndex, .timeIndex, .transactionIndex]
 
-    package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind) }
+    package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind: kind) }
 
     /// Adds the index entries of a published batch.
     package func addEntries(_ admission: LogTail.Admission) {
@@ -204,14 +213,14 @@ package final class Segment: Sendable {
         state.withLock { $0.aborted?.append(transaction) }
     }
 
-    /// Returns the transactions whose abort markers are in this segment. Throws `.wouldBlock` if it must read the file and `mayWait` is
-    /// false.
+    /// Returns the transactions whose abort markers are in this segment. Throws `.wouldBlock` if it must read the file
+    /// and `mayWait` is false.
     package func abortedTransactions(mayWait: Bool = true) throws(StorageError) -> [AbortedTransaction] {
         if let aborted = state.withLock({ $0.aborted }) { return aborted }
         guard mayWait else { throw .file(.wouldBlock) }
         let path = path(.transactionIndex)
         var found: [AbortedTransaction] = []
-        if let content = try store.content(base, .transactionIndex) {
+        if let content = try store.content(base, kind: .transactionIndex) {
             do throws(DecodeError) {
                 found = try TransactionIndex.decode(content)
             } catch {
@@ -233,30 +242,32 @@ package final class Segment: Sendable {
             return (state.offsets, state.times, state.aborted)
         }
         guard let offsets, let times else { return }
-        try writeIndex(offsets.encoded(), .offsetIndex)
-        try writeIndex(times.encoded(), .timeIndex)
+        try writeIndex(offsets.encoded(), kind: .offsetIndex)
+        try writeIndex(times.encoded(), kind: .timeIndex)
         guard let aborted else { return }
-        guard aborted.isEmpty else { return try writeIndex(TransactionIndex.encode(aborted), .transactionIndex) }
+        guard aborted.isEmpty else { return try writeIndex(TransactionIndex.encode(aborted), kind: .transactionIndex) }
         // The file may be of records that were lost in a crash, and must not count for the ones that replaced them.
         let old = path(.transactionIndex)
         try fileSystem.storage.removeIfPresent(old)
     }
 
-    private func writeIndex(_ bytes: ByteSlice, _ kind: SegmentFileKind) throws(StorageError) {
-        let file = try fileSystem.storage.open(path(kind), .replace)
+    private func writeIndex(_ bytes: ByteSlice, kind: SegmentFileKind) throws(StorageError) {
+        let file = try fileSystem.storage.open(path(kind), mode: .replace)
         try file.storage.write([bytes], at: 0)
     }
 
-    /// Syncs the .log file, and those of the indexes for a sealed segment: the next start trusts them below the recovery point.
+    /// Syncs the .log file, and those of the indexes for a sealed segment: the next start trusts them below the
+    /// recovery point.
     package func sync(withIndexes: Bool) throws(StorageError) {
         try file().storage.sync()
         guard withIndexes else { return }
         for kind in Segment.indexKinds where try fileSystem.storage.attributes(path(kind)) != nil {
-            try fileSystem.storage.open(path(kind), .update).storage.sync()
+            try fileSystem.storage.open(path(kind), mode: .update).storage.sync()
         }
     }
 
-    /// Keeps the indexes in memory after a failed write of their files, and removes these, so that the next start rebuilds them.
+    /// Keeps the indexes in memory after a failed write of their files, and removes these, so that the next start
+    /// rebuilds them.
     package func keepIndexesInMemory() {
         state.withLock { $0.staysOpen = true }
         for kind in Segment.indexKinds { try? fileSystem.remove(path(kind)) }
@@ -270,8 +281,8 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Opens all files of the segment, and keeps them open: reads go on after the files were renamed, also if the replacement of the
-    /// segment fails half way.
+    /// Opens all files of the segment, and keeps them open: reads go on after the files were renamed, also if the
+    /// replacement of the segment fails half way.
     func openAll() throws(StorageError) {
         state.withLock { $0.staysOpen = true }
         _ = try file()
@@ -280,8 +291,8 @@ package final class Segment: Sendable {
         _ = try abortedTransactions()
     }
 
-    /// Returns the greatest timestamp of a sealed segment; that of the last change of its file if no record has one. A time index that was
-    /// closed is closed again, since retention needs this of every segment.
+    /// Returns the greatest timestamp of a sealed segment; that of the last change of its file if no record has one. A
+    /// time index that was closed is closed again, since retention needs this of every segment.
     package func largestTimestamp() throws(StorageError) -> Timestamp {
         if let known = state.withLock({ $0.largestTimestamp }) { return known }
         let isOpen = state.withLock { $0.times != nil }
@@ -294,14 +305,14 @@ package final class Segment: Sendable {
         return timestamp
     }
 
-    /// Returns the greatest timestamp of the first batch; nil if the file does not begin with a batch. A file that was closed is closed
-    /// again, since compaction needs this of every segment.
+    /// Returns the greatest timestamp of the first batch; nil if the file does not begin with a batch. A file that was
+    /// closed is closed again, since compaction needs this of every segment.
     func firstTimestamp(isSealed: Bool) throws(StorageError) -> Timestamp? {
         let (known, open) = state.withLock { ($0.firstTimestamp, $0.file) }
         if let known { return known }
         let head: ByteSlice
         do throws(StorageError) {
-            let file = if let open { open } else { try store.open(base, .log, mayChange: false) }
+            let file = if let open { open } else { try store.open(base, kind: .log, mayChange: false) }
             head = try file.storage.read(at: 0, count: BatchHeader.size)
         } catch {
             throw state.withLock { $0.areFilesClosed } ? .closed : error
@@ -331,7 +342,8 @@ extension Segment.State {
 
     var isOpen: Bool { file != nil || window != nil || offsets != nil || times != nil }
 
-    /// Removes the open files of a sealed segment and returns them. The caller drops them after it has released the lock.
+    /// Removes the open files of a sealed segment and returns them. The caller drops them after it has released the
+    /// lock.
     mutating func removeFiles() -> Files {
         defer {
             file = nil

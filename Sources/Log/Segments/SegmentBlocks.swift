@@ -1,5 +1,5 @@
-// Batches of a .log file, read in blocks, so that a scan needs one system call for each block. Checks what a batch shows by itself:
-// `SegmentScanner` and `SegmentWalk` compare it with its neighbours.
+// Batches of a .log file, read in blocks, so that a scan needs one system call for each block. Checks what a batch
+// shows by itself: `SegmentScanner` and `SegmentWalk` compare it with its neighbours.
 
 import Bytes
 import Environment

@@ -30,15 +30,17 @@ package enum SegmentFiles {
     static let bases = Offset.zero..<Offset(.max - 2 * Int64(Int32.max))
 
     /// `base` in 20 digits with the suffix of the kind.
-    package static func name(_ base: Offset, _ kind: SegmentFileKind) -> String {
+    package static func name(_ base: Offset, kind: SegmentFileKind) -> String {
         let digits = String(base.rawValue)
         return String(repeating: "0", count: max(0, 20 - digits.utf8.count)) + digits + "." + kind.rawValue
     }
 
     /// Returns the base offset and kind of a file; nil for other names, such as those with a suffix.
     package static func parse(_ name: String) -> (base: Offset, kind: SegmentFileKind)? {
-        let (digits, rest) = (name.utf8.prefix(20), name.utf8.dropFirst(20))
-        guard rest.first == UInt8(ascii: "."), let kind = SegmentFileKind(rawValue: String(Substring(rest.dropFirst()))),
+        let digits = name.utf8.prefix(20)
+        let rest = name.utf8.dropFirst(20)
+        guard rest.first == UInt8(ascii: "."),
+            let kind = SegmentFileKind(rawValue: String(Substring(rest.dropFirst()))),
             let base = Int64(Substring(digits)).map({ Offset($0) }), bases.contains(base)
         else { return nil }
         return (base, kind)

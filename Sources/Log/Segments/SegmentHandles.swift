@@ -1,8 +1,8 @@
-// The limit of sealed segments with open files. The segments that were used last stay open; idle ones are closed. A broker may have more
-// segments than the system allows open files or mapped ranges.
+// The limit of sealed segments with open files. The segments that were used last stay open; idle ones are closed. A
+// broker may have more segments than the system allows open files or mapped ranges.
 //
-// A segment is listed after it is sealed and synced. Before that its file must stay open: the system reports a failed write only to
-// those who have the file open. No lock is taken while the list's own is held.
+// A segment is listed after it is sealed and synced. Before that its file must stay open: the system reports a failed
+// write only to those who have the file open. No lock is taken while the list's own is held.
 
 import Synchronization
 

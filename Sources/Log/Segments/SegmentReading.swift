@@ -1,7 +1,7 @@
 // One read of one segment, batch by batch. Batches that were in the file at the start are verified first.
 //
-// An event loop must not wait for the disk. Its read throws `.wouldBlock` when it needs a byte that is not in memory, or would have to
-// verify too many; then a thread of the pool repeats the read.
+// An event loop must not wait for the disk. Its read throws `.wouldBlock` when it needs a byte that is not in memory,
+// or would have to verify too many; then a thread of the pool repeats the read.
 
 import Basics
 import Bytes
@@ -19,14 +19,14 @@ package enum DiskAccess: Hashable, Sendable {
 struct SegmentReading {
     /// The bytes at the end of the active segment that are in memory after an append.
     private static let freshSize = 1 << 20
-    /// One check of residency covers this many bytes beyond the expected ones, since headers lie close together. More than a usual
-    /// batch, since the batch of the index entry may lie before the first one that is needed.
+    /// One check of residency covers this many bytes beyond the expected ones, since headers lie close together. More
+    /// than a usual batch, since the batch of the index entry may lie before the first one that is needed.
     private static let askedAtOnce = 128 << 10
     /// At most this many bytes are verified on an event loop.
     private static let checkedInline = 128 << 10
     private static let loadedAtOnce = 128 << 10
     /// An incomplete last batch of up to this size is sent: to find its start costs more.
-    private static let unfinishedMax = 4 << 10
+    private static let maxUnfinished = 4 << 10
 
     let segment: Segment
     private let log: PartitionLog
@@ -46,9 +46,10 @@ struct SegmentReading {
     /// The last damage that `next` skipped.
     private(set) var passed: Damage?
 
-    /// `expecting` is about the number of bytes that will be read from the first batch on. `scratch` has room for a header.
+    /// `expecting` is about the number of bytes that will be read from the first batch on. `scratch` has room for a
+    /// header.
     init(
-        _ log: PartitionLog, _ index: Int, in view: PartitionLog.Published, _ wait: DiskAccess, expecting: Int = 0,
+        _ log: PartitionLog, index: Int, in view: PartitionLog.Published, wait: DiskAccess, expecting: Int = 0,
         scratch: Memory? = nil
     ) {
         self.scratch = scratch ?? Memory(capacity: BatchHeader.size)
@@ -123,7 +124,7 @@ struct SegmentReading {
     }
 
     /// Reads the whole batch at `position`.
-    mutating func batch(at position: Int, _ header: BatchHeader) throws(StorageError) -> RecordBatch {
+    mutating func batch(at position: Int, header: BatchHeader) throws(StorageError) -> RecordBatch {
         guard mayBlock || header.byteCount <= SegmentReading.checkedInline else { throw .file(.wouldBlock) }
         try requireResident(position..<position + header.byteCount)
         let file = try segment.file()
@@ -147,13 +148,13 @@ struct SegmentReading {
         return position
     }
 
-    /// Returns the end of the last complete batch in `range`, or the end of `range` if the incomplete rest is small. `range` begins with
-    /// `first` and is in memory.
-    func wholeEnd(of range: Range<Int>, _ first: BatchHeader) throws(StorageError) -> Int {
+    /// Returns the end of the last complete batch in `range`, or the end of `range` if the incomplete rest is small.
+    /// `range` begins with `first` and is in memory.
+    func wholeEnd(of range: Range<Int>, first: BatchHeader) throws(StorageError) -> Int {
         var position = range.lowerBound + first.byteCount
-        guard range.upperBound - position > SegmentReading.unfinishedMax else { return range.upperBound }
+        guard range.upperBound - position > SegmentReading.maxUnfinished else { return range.upperBound }
         position = max(position, try segment.indexedPosition(before: range.upperBound, mayWait: mayBlock))
-        while range.upperBound - position > SegmentReading.unfinishedMax,
+        while range.upperBound - position > SegmentReading.maxUnfinished,
             let header = try? segment.header(at: position, end: end, scratch: scratch)
         {
             guard position + header.byteCount <= range.upperBound else { return position }
@@ -172,13 +173,14 @@ struct SegmentReading {
         }
         var start = segment.walkStart(at: position)
         if start == nil, let anchor, anchor.position == position {
-            start = SegmentWalk.Start(position: position, nextOffset: anchor.base, isSure: true)
+            start = SegmentWalk.Start(position: position, nextOffset: anchor.base, isCertain: true)
         }
         guard let start else {
-            throw .corrupt(path: segment.path(.log), position: position, reason: "no batch is known to begin at this position")
+            throw .corrupt(
+                path: segment.path(.log), position: position, reason: "no batch is known to begin at this position")
         }
         var walk = SegmentWalk(
-            try segment.file(), start, end: segment.foundSize, bound: try foundBound(), epochs: log.epochs,
+            try segment.file(), start: start, end: segment.foundSize, bound: try foundBound(), epochs: log.epochs,
             readable: readable)
         while let step = try walk.next() {
             segment.recordStatus(step)
@@ -194,13 +196,13 @@ struct SegmentReading {
 
     // MARK: Index
 
-    /// Returns the position where the search for `offset` begins: the start of a batch that is not after it. Skips index entries that do
-    /// not match the .log file.
+    /// Returns the position where the search for `offset` begins: the start of a batch that is not after it. Skips
+    /// index entries that do not match the .log file.
     mutating func start(for offset: Offset) throws(StorageError) -> Int {
         if let lastAppend, lastAppend.offset == offset { return lastAppend.position }
         var (number, below, above) = try segment.entries(around: offset, mayWait: mayBlock)
         // If every batch has an entry, the next entry is that of the batch with the offset.
-        if let above, try holds(above, offset, behind: below) { return Int(above.position) }
+        if let above, try holds(above, offset: offset, behind: below) { return Int(above.position) }
         var stride = 1
         while let entry = below {
             let isInOrder = segment.base + Int64(entry.relativeOffset) <= offset
@@ -214,7 +216,7 @@ struct SegmentReading {
 
     /// Whether `entry` points to a verified batch that has `offset`.
     private mutating func holds(
-        _ entry: OffsetIndex.Entry, _ offset: Offset, behind below: OffsetIndex.Entry?
+        _ entry: OffsetIndex.Entry, offset: Offset, behind below: OffsetIndex.Entry?
     ) throws(StorageError) -> Bool {
         let position = Int(entry.position)
         guard position >= 0, position + BatchHeader.size <= end, case .valid = segment.status(at: position) else {

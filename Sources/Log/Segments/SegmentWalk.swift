@@ -1,9 +1,9 @@
 // A scan of a .log file that finds damaged batches and continues after them.
 //
-// The checksum does not cover base offset, length, leader epoch and magic of a batch. A wrong length or magic is visible by itself. A
-// wrong base offset does not fit between those of the neighbours and `bound`, unless compaction left a gap there. A wrong leader epoch
-// differs from the log's list of epochs; if those of the neighbours differ, too, the list is wrong, and the batches are good. So a batch
-// counts as good only after the next one was read.
+// The checksum does not cover base offset, length, leader epoch and magic of a batch. A wrong length or magic is
+// visible by itself. A wrong base offset does not fit between those of the neighbours and `bound`, unless compaction
+// left a gap there. A wrong leader epoch differs from the log's list of epochs; if those of the neighbours differ, too,
+// the list is wrong, and the batches are good. So a batch counts as good only after the next one was read.
 
 package import Basics
 import Bytes
@@ -18,13 +18,13 @@ package struct SegmentWalk {
         package var nextOffset: Offset
         package var leaderEpoch: LeaderEpoch?
         /// The base offset of the first batch was verified before.
-        package var isSure = false
+        package var isCertain = false
 
-        package init(position: Int, nextOffset: Offset, leaderEpoch: LeaderEpoch? = nil, isSure: Bool = false) {
+        package init(position: Int, nextOffset: Offset, leaderEpoch: LeaderEpoch? = nil, isCertain: Bool = false) {
             self.position = position
             self.nextOffset = nextOffset
             self.leaderEpoch = leaderEpoch
-            self.isSure = isSure
+            self.isCertain = isCertain
         }
     }
 
@@ -45,7 +45,7 @@ package struct SegmentWalk {
         var batch: RecordBatch
         var position: Int
         /// It begins at the offset after the batch before.
-        var isSure: Bool
+        var isCertain: Bool
 
         var header: BatchHeader { batch.header }
         var bytes: Range<Int> { position..<position + batch.bytes.count }
@@ -62,16 +62,16 @@ package struct SegmentWalk {
     /// The offset after the last batch that `next` returned.
     private var nextOffset: Offset
     private var leaderEpoch: LeaderEpoch?
-    private var firstIsSure: Bool
+    private var isFirstCertain: Bool
     private var candidate: Candidate?
     /// Damage after the candidate.
     private var open: (bytes: Range<Int>, cause: DamageCause)?
     private var ready: [Step] = []
 
-    /// Begins a walk to `end`. All offsets must be below `bound`. `epochs` counts only below `epochsEnd`. A walk that needs bytes at
-    /// `readable` or later throws `.wouldBlock`.
+    /// Begins a walk to `end`. All offsets must be below `bound`. `epochs` counts only below `epochsEnd`. A walk that
+    /// needs bytes at `readable` or later throws `.wouldBlock`.
     package init(
-        _ file: any File, _ start: Start, end: Int, bound: Offset, epochs: LeaderEpochs, epochsEnd: Offset = Offset(.max),
+        _ file: any File, start: Start, end: Int, bound: Offset, epochs: LeaderEpochs, epochsEnd: Offset = Offset(.max),
         readable: Int = .max
     ) {
         self.file = file
@@ -84,7 +84,7 @@ package struct SegmentWalk {
         position = start.position
         nextOffset = start.nextOffset
         leaderEpoch = start.leaderEpoch
-        firstIsSure = start.isSure
+        isFirstCertain = start.isCertain
     }
 
     /// Returns the next good batch or the next damage; nil at the end.
@@ -107,14 +107,14 @@ package struct SegmentWalk {
             acceptCandidate(batch, at: start)
         case .failure(let cause):
             position = try resumption(behind: start)
-            extend(start..<position, cause)
+            extend(start..<position, cause: cause)
         }
     }
 
     // MARK: Reading
 
-    /// Returns the position of the next good batch after the damage at `start`: after the length that the damaged batch has, or else
-    /// wherever one is found.
+    /// Returns the position of the next good batch after the damage at `start`: after the length that the damaged batch
+    /// has, or else wherever one is found.
     private func resumption(behind start: Int) throws(StorageError) -> Int {
         guard readable == end else { throw .file(.wouldBlock) }
         let least = candidate?.header.nextOffset ?? nextOffset
@@ -129,12 +129,12 @@ package struct SegmentWalk {
                 if RecordBatch(bytes)?.hasValidChecksum ?? false { return next }
             }
         }
-        return try BatchSearch.goodBatch(in: file, start + 1..<end, offsets: least..<bound) ?? end
+        return try BatchSearch.goodBatch(in: file, range: start + 1..<end, offsets: least..<bound) ?? end
     }
 
     // MARK: Decisions
 
-    private mutating func extend(_ bytes: Range<Int>, _ cause: DamageCause) {
+    private mutating func extend(_ bytes: Range<Int>, cause: DamageCause) {
         open = ((open?.bytes.lowerBound ?? bytes.lowerBound)..<bytes.upperBound, open?.cause ?? cause)
     }
 
@@ -143,24 +143,25 @@ package struct SegmentWalk {
         if header.baseOffset < candidate?.header.nextOffset ?? nextOffset || header.lastOffset >= bound {
             let bytes = start..<start + batch.bytes.count
             let cause = DamageCause.badOffset(header.baseOffset)
-            guard let known = candidate, !known.isSure, header.lastOffset < bound, header.baseOffset >= nextOffset
+            guard let known = candidate, !known.isCertain, header.lastOffset < bound, header.baseOffset >= nextOffset
             else {
-                return extend(bytes, cause)
+                return extend(bytes, cause: cause)
             }
-            // The candidate is damaged. This batch is good if it fits after the batches before, with room for the candidate.
+            // The candidate is damaged. This batch is good if it fits after the batches before, with room for the
+            // candidate.
             open = (
                 known.position..<(open?.bytes.upperBound ?? known.bytes.upperBound), .badOffset(known.header.baseOffset)
             )
             candidate = nil
             guard header.baseOffset == nextOffset + Int64(known.header.lastOffsetDelta) + 1 else {
-                return extend(bytes, cause)
+                return extend(bytes, cause: cause)
             }
         }
         let least = candidate?.header.nextOffset ?? nextOffset
-        let isSure = firstIsSure || (open == nil && header.baseOffset == least)
-        firstIsSure = false
+        let isCertain = isFirstCertain || (open == nil && header.baseOffset == least)
+        isFirstCertain = false
         emitCandidate(below: header.baseOffset, before: header)
-        candidate = Candidate(batch: batch, position: start, isSure: isSure)
+        candidate = Candidate(batch: batch, position: start, isCertain: isCertain)
     }
 
     /// Whether the list of epochs has another one than `epoch` at `offset`. Very old batches have no epoch.
@@ -178,7 +179,8 @@ package struct SegmentWalk {
         return !isListWrong
     }
 
-    /// Adds the candidate to the results, and the damage after it. `offset` is the base offset of the following batch, `next`.
+    /// Adds the candidate to the results, and the damage after it. `offset` is the base offset of the following batch,
+    /// `next`.
     private mutating func emitCandidate(below offset: Offset, before next: BatchHeader? = nil) {
         if let known = candidate {
             candidate = nil

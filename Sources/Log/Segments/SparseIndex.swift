@@ -1,4 +1,5 @@
-// The two sparse indexes of a segment, `OffsetIndex` and `TimeIndex`: a file of entries of one size, big-endian and ascending.
+// The two sparse indexes of a segment, `OffsetIndex` and `TimeIndex`: a file of entries of one size, big-endian and
+// ascending.
 //
 // The entries of the active segment are in memory; the file of a sealed segment is read through a window.
 
@@ -14,7 +15,8 @@ package protocol SparseIndexEntry: Hashable, Sendable {
     func write(to writer: inout ByteWriter)
     /// Whether no field is negative.
     var isPossible: Bool { get }
-    /// Whether all fields are 0, as at the end of a file after a crash of Kafka, which allocates the whole file in advance.
+    /// Whether all fields are 0, as at the end of a file after a crash of Kafka, which allocates the whole file in
+    /// advance.
     var isZero: Bool { get }
     /// Whether the entry may follow `last`.
     func follows(_ last: Self) -> Bool
@@ -45,7 +47,8 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
         while position + Self.entrySize <= bytes.count {
             let entry = Entry(bytes, at: position)
             // A single entry of zeros is one: a first record with offset 0.
-            guard entry.isPossible, entries.last.map(entry.follows) ?? (!entry.isZero || bytes.count <= Self.entrySize) else {
+            guard entry.isPossible, entries.last.map(entry.follows) ?? (!entry.isZero || bytes.count <= Self.entrySize)
+            else {
                 break
             }
             entries.append(entry)
@@ -77,11 +80,12 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
     /// Returns the entry at `index`. Throws `.wouldBlock` if it is not in memory and `mayWait` is false.
     package func entry(at index: Int, mayWait: Bool = true) throws(StorageError) -> Entry {
         var resident = 0..<0
-        return try entry(at: index, mayWait, &resident)
+        return try entry(at: index, mayWait: mayWait, resident: &resident)
     }
 
-    /// Returns the entry at `index`. `resident` is the range of entries that are known to be in memory; the call extends it.
-    func entry(at index: Int, _ mayWait: Bool, _ resident: inout Range<Int>) throws(StorageError) -> Entry {
+    /// Returns the entry at `index`. `resident` is the range of entries that are known to be in memory; the call
+    /// extends it.
+    func entry(at index: Int, mayWait: Bool, resident: inout Range<Int>) throws(StorageError) -> Entry {
         guard let window else { return entries[index] }
         let position = index * Self.entrySize
         if !mayWait, !resident.contains(index) {
@@ -104,13 +108,17 @@ package struct SparseIndex<IndexEntry: SparseIndexEntry>: Sendable {
 
     /// The number of entries for which `isBelow` returns true. They stand before all others.
     func count(
-        _ mayWait: Bool, _ resident: inout Range<Int>, where isBelow: (Entry) -> Bool
+        _ mayWait: Bool, resident: inout Range<Int>, where isBelow: (Entry) -> Bool
     ) throws(StorageError) -> Int {
         var low = 0
         var high = count
         while low < high {
             let middle = (low + high) / 2
-            if isBelow(try entry(at: middle, mayWait, &resident)) { low = middle + 1 } else { high = middle }
+            if isBelow(try entry(at: middle, mayWait: mayWait, resident: &resident)) {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
         return low
     }

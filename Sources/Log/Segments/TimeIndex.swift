@@ -2,8 +2,8 @@
 //
 //     entry:  timestamp int64 | relative offset int32       12 bytes, timestamps and offsets ascending
 //
-// An entry says: of the records up to base + relative, the greatest timestamp is `timestamp`, and the batch that ends at that offset has
-// it.
+// An entry says: of the records up to base + relative, the greatest timestamp is `timestamp`, and the batch that ends
+// at that offset has it.
 
 package import Basics
 package import Bytes
@@ -44,10 +44,11 @@ package struct TimeIndexEntry: SparseIndexEntry {
 }
 
 extension SparseIndex where IndexEntry == TimeIndexEntry {
-    /// Returns a relative offset up to which every record is older than `timestamp`: that of the last entry below it, or 0.
+    /// Returns a relative offset up to which every record is older than `timestamp`: that of the last entry below it,
+    /// or 0.
     package func relativeOffset(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> Int32 {
         var resident = 0..<0
-        let below = try count(mayWait, &resident) { $0.timestamp < timestamp }
-        return below == 0 ? 0 : try entry(at: below - 1, mayWait, &resident).relativeOffset
+        let below = try count(mayWait, resident: &resident) { $0.timestamp < timestamp }
+        return below == 0 ? 0 : try entry(at: below - 1, mayWait: mayWait, resident: &resident).relativeOffset
     }
 }

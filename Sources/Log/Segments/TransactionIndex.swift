@@ -1,5 +1,5 @@
-// The .txnindex file of a segment: the transactions whose abort marker is in the segment (KIP-98). A `read_committed` fetch response lists
-// those that overlap its records, and the client drops them.
+// The .txnindex file of a segment: the transactions whose abort marker is in the segment (KIP-98). A `read_committed`
+// fetch response lists those that overlap its records, and the client drops them.
 //
 //     entry:  version int16 (0) | producer id int64 | first offset int64 | last offset int64
 //             | last stable offset int64                                     34 bytes, big-endian
@@ -16,8 +16,8 @@ package struct AbortedTransaction: Hashable, Sendable {
     package var firstOffset: Offset
     /// The offset of its abort marker.
     package var lastOffset: Offset
-    /// The last stable offset after the marker: the first offset of the first open transaction, or the offset after the marker. The
-    /// markers of all transactions that began below it are in this segment or an earlier one.
+    /// The last stable offset after the marker: the first offset of the first open transaction, or the offset after the
+    /// marker. The markers of all transactions that began below it are in this segment or an earlier one.
     package var lastStableOffset: Offset
 
     package init(producerId: Int64, firstOffset: Offset, lastOffset: Offset, lastStableOffset: Offset) {

@@ -1,5 +1,5 @@
-// Runs the balance at the active controller: has the pool make a step from time to time, appends its records, and logs what happens.
-// It exists only while this node has the active controller and `martlet.balance` is not off.
+// Runs the partition balancer: periodically plans a step on the thread pool, appends its records and logs progress.
+// Exists only while this node is the active controller and `martlet.balance` is enabled.
 //
 // Owner: the controller's loop.
 
@@ -12,7 +12,7 @@ import Controller
 import Environment
 import WireProtocol
 
-/// What the balance of the active controller knows, for metrics.
+/// The balancer's state, for metrics.
 package struct BalanceStatus: Sendable {
     package var report: BalanceReport
     /// The moves that this controller has begun.
@@ -31,8 +31,8 @@ final class Balancer {
     /// The copies in progress at the end of the last step.
     private var copies: [BalanceMove] = []
     private var isDeciding = false
-    /// Something has happened during the present step that the next one must see soon.
-    private var hasNews = false
+    /// Whether a change during the current step calls for another step soon.
+    private var hasPendingChanges = false
     private var isClosed = false
     private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.beginStep() }
 
@@ -59,7 +59,9 @@ final class Balancer {
     func imageChanged() {
         let now = driver.controller.image
         loads.recordBrokers(of: now, at: driver.loop.now)
-        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) { beginStepSoon() }
+        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) {
+            beginStepSoon()
+        }
     }
 
     private func partition(of move: BalanceMove) -> PartitionImage? {
@@ -69,37 +71,49 @@ final class Balancer {
     private func isRunning(_ copy: BalanceMove) -> Bool { partition(of: copy)?.adding == [copy.to] }
 
     private func beginStepSoon() {
-        if isDeciding { hasNews = true } else { timer.set(driver.loop.now + min(Balancer.stepDelay, interval)) }
+        if isDeciding {
+            hasPendingChanges = true
+        } else {
+            timer.set(driver.loop.now + min(Balancer.stepDelay, interval))
+        }
     }
 
     // MARK: Steps
 
     private func beginStep() {
         guard !isClosed else { return }
-        (isDeciding, hasNews, image) = (true, false, driver.controller.image)
+        isDeciding = true
+        hasPendingChanges = false
+        image = driver.controller.image
         loads.prune(to: image)
         logEndedCopies()
-        let (controller, loads, limits, loop) = (driver.controller, loads, driver.replicaLimits, driver.loop)
-        let (now, wallClock) = (loop.now, driver.environment.clock.wallClock)
+        let controller = driver.controller
+        let loads = loads
+        let limits = driver.replicaLimits
+        let loop = driver.loop
+        let now = loop.now
+        let wallClock = driver.environment.clock.wallClock
         let balancer = Confined(self, to: loop)
         driver.environment.pool.run {
             let decision = controller.balance(loads, limits: limits, now: now, wallClock: wallClock)
-            loop.post { balancer.value.carryOut(decision) }
+            loop.post { balancer.value.execute(decision) }
         }
     }
 
-    private func carryOut(_ decision: BalanceDecision) {
+    private func execute(_ decision: BalanceDecision) {
         guard !isClosed else { return }
         guard driver.controller.isCurrent(decision) else { return finishStep(hasMoved: true) }
         let step = decision.step
         logChanges(to: step.report)
-        (status.report, copies) = (step.report, step.report.copies)
+        status.report = step.report
+        copies = step.report.copies
         guard !decision.records.isEmpty else { return finishStep(hasMoved: false) }
         driver.append(decision.records) { [self] failure in
             guard !isClosed else { return }
             if let failure {
                 driver.logger.warning(
-                    "controller", "the balance cannot begin its moves; it tries again", [("reason", "\(failure)")])
+                    "controller", message: "the balance cannot begin its moves; it tries again",
+                    fields: [("reason", "\(failure)")])
             } else {
                 record(step)
             }
@@ -109,7 +123,7 @@ final class Balancer {
 
     private func finishStep(hasMoved: Bool) {
         isDeciding = false
-        if hasMoved || hasNews { beginStepSoon() } else { timer.set(driver.loop.now + interval) }
+        if hasMoved || hasPendingChanges { beginStepSoon() } else { timer.set(driver.loop.now + interval) }
     }
 
     // MARK: Log
@@ -119,11 +133,15 @@ final class Balancer {
             status.moveCounts[move.reason, default: 0] += 1
             if move.kind == .replica { copies.append(move) }
             let text = move.kind == .replica ? "the balance copies a replica" : "the balance moves a leader"
-            driver.logger.info("controller", text, fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
+            driver.logger.info(
+                "controller", message: text,
+                fields: fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
         }
         for move in step.cancellations.map(\.move) {
             copies.removeAll { $0.partition == move.partition }
-            driver.logger.warning("controller", "the balance has cancelled a copy", fields(move) + [("reason", move.explanation)])
+            driver.logger.warning(
+                "controller", message: "the balance has cancelled a copy",
+                fields: fields(move) + [("reason", move.explanation)])
         }
     }
 
@@ -135,34 +153,44 @@ final class Balancer {
         for copy in copies where !isRunning(copy) {
             let hasArrived = partition(of: copy)?.replicas.contains(copy.to) ?? false
             let text = hasArrived ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
-            driver.logger.info("controller", text, fields(copy))
+            driver.logger.info("controller", message: text, fields: fields(copy))
         }
         copies = copies.filter(isRunning)
     }
 
     private func logChanges(to report: BalanceReport) {
-        let (before, logger) = (status.report, driver.logger)
+        let before = status.report
+        let logger = driver.logger
         let known = before.brokers.filter { $0.state == "lost" }.map(\.id)
-        for broker in report.brokers where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
+        for broker in report.brokers
+        where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
             logger.warning(
                 "controller",
-                "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
-                [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
+                message:
+                    "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
+                fields: [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
         }
         if let first = report.obstacles.first, before.obstacles.isEmpty {
             logger.warning(
-                "controller", "the balance cannot make moves that are needed; martlet cluster balance names them",
-                [("count", "\(report.obstacleCount)"), ("partition", "\(first.partition)"), ("reason", first.reason)])
+                "controller",
+                message: "the balance cannot make moves that are needed; martlet cluster balance names them",
+                fields: [
+                    ("count", "\(report.obstacleCount)"), ("partition", "\(first.partition)"), ("reason", first.reason),
+                ])
         }
         guard report.state != before.state || report.reason != before.reason else { return }
         let cost = [("moves", "\(report.moves.count)"), ("bytes", "\(report.bytesToCopy)")]
         switch report.state {
         case .paused where before.state == .paused && !before.brokers.isEmpty:
-            logger.info("controller", "the balance stays paused", [("reason", report.reason)], atMostEvery: .seconds(10))
-        case .paused: logger.info("controller", "the balance is paused", [("reason", report.reason)])
-        case .balanced: logger.info("controller", "the balance has nothing to move")
-        case .suggesting: logger.info("controller", "the balance suggests moves; martlet cluster balance prints them", cost)
-        case .moving: logger.info("controller", "the balance carries out a plan", cost)
+            logger.info(
+                "controller", message: "the balance stays paused", fields: [("reason", report.reason)],
+                atMostEvery: .seconds(10))
+        case .paused: logger.info("controller", message: "the balance is paused", fields: [("reason", report.reason)])
+        case .balanced: logger.info("controller", message: "the balance has nothing to move")
+        case .suggesting:
+            logger.info(
+                "controller", message: "the balance suggests moves; martlet cluster balance prints them", fields: cost)
+        case .moving: logger.info("controller", message: "the balance carries out a plan", fields: cost)
         case .off: break
         }
     }

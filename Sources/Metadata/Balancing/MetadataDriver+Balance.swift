@@ -1,4 +1,4 @@
-// Starts and ends the balance with `martlet.balance` and the active controller, and responds to requests for its report.
+// Starts and stops the balancer when `martlet.balance` or the active controller changes, and serves its report.
 
 import Authorization
 package import Balance
@@ -29,11 +29,14 @@ extension DescribeConfigsResponse.DescribeConfigsResult {
     /// The result for the resource `name` of the type `balanceType`.
     package init(_ report: BalanceReport, name: String) {
         self.init {
-            ($0.resourceType, $0.resourceName) = (DescribeConfigsRequest.balanceType, name)
+            $0.resourceType = DescribeConfigsRequest.balanceType
+            $0.resourceName = name
             $0.configs = report.entries.map { name, fields in
                 let value = fields.map { $0.replacing("\t", with: " ") }.joined(separator: "\t")
                 return DescribeConfigsResponse.DescribeConfigsResourceResult {
-                    ($0.name, $0.value, $0.readOnly) = (name, value, true)
+                    $0.name = name
+                    $0.value = value
+                    $0.readOnly = true
                 }
             }
         }
@@ -43,7 +46,8 @@ extension DescribeConfigsResponse.DescribeConfigsResult {
 /// A broker forwards this request only for the report of the balance.
 extension DescribeConfigsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType }) else {
+        guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType })
+        else {
             return completion(.success(errorResponse(.invalidRequest)))
         }
         let settings = driver.controller.image.balanceSettings(driver.node)
@@ -54,7 +58,11 @@ extension DescribeConfigsRequest: ControllerRequest {
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
-        Response { $0.results = resources.map { .init($0.resourceType, $0.resourceName, code, code.message) } }
+        Response {
+            $0.results = resources.map {
+                .init($0.resourceType, name: $0.resourceName, code: code, message: code.message)
+            }
+        }
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.results.map(\.errorCode) }

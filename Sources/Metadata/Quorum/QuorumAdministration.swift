@@ -1,5 +1,5 @@
-// Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader handles
-// them.
+// Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader
+// handles them.
 
 import Authorization
 import Basics
@@ -44,7 +44,11 @@ extension DescribeQuorumRequest: ControllerRequest {
     /// A node that does not lead the quorum responds with an error of the partition.
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            guard code == .notController else { return ($0.errorCode, $0.errorMessage) = (code, code.message) }
+            guard code == .notController else {
+                $0.errorCode = code
+                $0.errorMessage = code.message
+                return
+            }
             $0.topics = [
                 Response.TopicData {
                     $0.topicName = MetadataStore.partition.topic
@@ -55,21 +59,22 @@ extension DescribeQuorumRequest: ControllerRequest {
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] {
-        [response.errorCode] + response.topics.flatMap(\.partitions).map(\.errorCode.ofController)
+        [response.errorCode] + response.topics.flatMap(\.partitions).map(\.errorCode.asControllerError)
     }
 }
 
 extension ErrorCode {
     /// The leader of the quorum is the active controller, so requests that change voters use NOT_LEADER_OR_FOLLOWER for
     /// NOT_CONTROLLER.
-    fileprivate var ofQuorum: ErrorCode { self == .notController ? .notLeaderOrFollower : self }
-    fileprivate var ofController: ErrorCode { self == .notLeaderOrFollower ? .notController : self }
+    fileprivate var asQuorumError: ErrorCode { self == .notController ? .notLeaderOrFollower : self }
+    fileprivate var asControllerError: ErrorCode { self == .notLeaderOrFollower ? .notController : self }
 }
 
 extension DescribeQuorumResponse.PartitionData {
     fileprivate mutating func fill(_ driver: MetadataDriver) {
         let quorum = driver.quorum
-        let (now, wall) = (driver.loop.now, driver.environment.clock.wallClock.milliseconds)
+        let now = driver.loop.now
+        let wall = driver.environment.clock.wallClock.milliseconds
         func time(_ instant: Instant?) -> Int64 { instant.map { wall - (now - $0).wholeMilliseconds } ?? -1 }
         leaderId = quorum.local.id.rawValue
         leaderEpoch = quorum.epoch.rawValue
@@ -122,9 +127,11 @@ extension Voter {
         key.id.rawValue >= 0 && key.directory != .zero && address(for: driver) != nil
     }
 
-    /// Asks the new voter which levels of kraft.version it supports. A voter that cannot be reached, or that does not support
-    /// the present level, could cost the quorum its majority (KIP-853).
-    fileprivate func fetchVersions(_ driver: MetadataDriver, _ completion: @escaping (Result<Voter, RequestError>) -> Void) {
+    /// Asks the new voter which levels of kraft.version it supports. A voter that cannot be reached, or that does not
+    /// support the present level, could cost the quorum its majority (KIP-853).
+    fileprivate func fetchVersions(
+        _ driver: MetadataDriver, completion: @escaping (Result<Voter, RequestError>) -> Void
+    ) {
         guard let address = address(for: driver) else {
             return completion(.failure(RequestError(code: .invalidRequest)))
         }
@@ -133,7 +140,7 @@ extension Voter {
             $0.clientSoftwareVersion = programVersion
         }
         let timeout = Duration.milliseconds(driver.node.int("controller.quorum.request.timeout.ms"))
-        driver.peers.send(request, to: address, .quorum, timeout: timeout) { result in
+        driver.peers.send(request, to: address, lane: .quorum, timeout: timeout) { result in
             guard case .success(let response) = result, !response.errorCode.isError else {
                 return completion(.failure(RequestError(code: .requestTimedOut)))
             }
@@ -152,8 +159,8 @@ private struct RequestError: Error {
     var code: ErrorCode
 }
 
-extension AddRaftVoterResponse: ExplainedResult {}
-extension RemoveRaftVoterResponse: ExplainedResult {}
+extension AddRaftVoterResponse: ResultWithErrorMessage {}
+extension RemoveRaftVoterResponse: ResultWithErrorMessage {}
 
 extension AddRaftVoterRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
@@ -167,7 +174,8 @@ extension AddRaftVoterRequest: ControllerRequest {
         if let error = driver.quorum.voterChangeError(for: .add(voter), now: driver.loop.now) {
             return completion(.success(errorResponse(error.code)))
         }
-        guard driver.publishedImage.martletVersion(of: voter.key.id) != nil || !driver.publishedImage.hasAmqpDefinitions else {
+        guard driver.publishedImage.martletVersion(of: voter.key.id) != nil || !driver.publishedImage.hasAmqpDefinitions
+        else {
             var response = errorResponse(.invalidRequest)
             response.errorMessage =
                 "Node \(voterId) has not registered as this release of Martlet, and could drop the definitions of AMQP from its snapshots."
@@ -181,15 +189,16 @@ extension AddRaftVoterRequest: ControllerRequest {
             case .success(let voter):
                 driver.changeVoters(.add(voter), deadline: deadline, finishesWhenWritten: !self.ackWhenCommitted) {
                     error in
-                    completion(.success(error.map { self.errorResponse($0.code) } ?? Response { $0.errorMessage = nil }))
+                    completion(
+                        .success(error.map { self.errorResponse($0.code) } ?? Response { $0.errorMessage = nil }))
                 }
             }
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.ofQuorum) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
 
-    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.ofController] }
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
 }
 
 extension RemoveRaftVoterRequest: ControllerRequest {
@@ -198,15 +207,17 @@ extension RemoveRaftVoterRequest: ControllerRequest {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
         let key = ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId)
-        guard voterId >= 0, voterDirectoryId != .zero else { return completion(.success(errorResponse(.invalidRequest))) }
+        guard voterId >= 0, voterDirectoryId != .zero else {
+            return completion(.success(errorResponse(.invalidRequest)))
+        }
         driver.changeVoters(.remove(key), deadline: driver.loop.now + .seconds(30)) { error in
             completion(.success(error.map { self.errorResponse($0.code) } ?? Response { $0.errorMessage = nil }))
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.ofQuorum) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
 
-    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.ofController] }
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
 }
 
 extension UpdateRaftVoterRequest: ControllerRequest {
@@ -214,7 +225,8 @@ extension UpdateRaftVoterRequest: ControllerRequest {
         func end(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else { return end(.inconsistentClusterId) }
         guard currentLeaderEpoch == driver.epoch.rawValue else { return end(.notController) }
-        let (low, high) = (kRaftVersionFeature.minSupportedVersion, kRaftVersionFeature.maxSupportedVersion)
+        let low = kRaftVersionFeature.minSupportedVersion
+        let high = kRaftVersionFeature.maxSupportedVersion
         let voter = Voter(
             key: ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId),
             endpoints: listeners.map { Voter.Endpoint($0) },
@@ -232,9 +244,9 @@ extension UpdateRaftVoterRequest: ControllerRequest {
     package func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response {
         guard let driver else { return errorResponse(code) }
         let epoch = driver.epoch.rawValue
-        let isOfOther = code == .notController && currentLeaderEpoch != epoch
+        let isEpochMismatch = code == .notController && currentLeaderEpoch != epoch
         var response = errorResponse(
-            isOfOther ? (currentLeaderEpoch < epoch ? .fencedLeaderEpoch : .unknownLeaderEpoch) : code)
+            isEpochMismatch ? (currentLeaderEpoch < epoch ? .fencedLeaderEpoch : .unknownLeaderEpoch) : code)
         response.currentLeader.leaderEpoch = epoch
         if let leader = driver.quorum.leader {
             response.currentLeader.leaderId = leader.rawValue
@@ -245,6 +257,6 @@ extension UpdateRaftVoterRequest: ControllerRequest {
         return response
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response { $0.errorCode = code.ofQuorum } }
-    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.ofController] }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response { $0.errorCode = code.asQuorumError } }
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
 }

@@ -8,7 +8,7 @@ extension QuorumSettings {
     init(_ node: NodeConfiguration) {
         self.init()
         electionTimeout = .milliseconds(node.int("controller.quorum.election.timeout.ms"))
-        electionBackoffMax = .milliseconds(node.int("controller.quorum.election.backoff.max.ms"))
+        maxElectionBackoff = .milliseconds(node.int("controller.quorum.election.backoff.max.ms"))
         fetchTimeout = .milliseconds(node.int("controller.quorum.fetch.timeout.ms"))
         retryBackoff = .milliseconds(max(1, node.int("controller.quorum.retry.backoff.ms")))
         fetchWait = min(.milliseconds(500), fetchTimeout / 4)
@@ -30,11 +30,12 @@ extension NodeConfiguration {
             })
     }
 
-    /// Endpoints of this controller for others, that which it uses itself first; empty if it has no listener for them.
+    /// This controller's advertised quorum endpoints, starting with the listener it uses itself. Empty without a
+    /// controller listener.
     package var ownQuorumEndpoints: [Voter.Endpoint] {
         guard isController else { return [] }
         return controllerEndpoints.filter { $0.port != 0 }.compactMap { listener in
-            // Other controllers use the endpoint as it is, so a wildcard address is none.
+            // Other controllers connect to this address verbatim, so a wildcard is unusable.
             let isAny = listener.host.isEmpty || listener.host == "0.0.0.0"
             if isAny, hasQuorumPeers { return nil }
             return Voter.Endpoint(name: listener.name, host: isAny ? "localhost" : listener.host, port: listener.port)

@@ -1,7 +1,7 @@
-// Keeps a controller's own entry among the voters up to date, if the log names them (KIP-853). A voter whose listener has
-// changed sends the new endpoint to the leader. A controller that is no voter joins the quorum if
-// `controller.quorum.auto.join.enable` is set. If it has lost its metadata directory, it first removes the voter with its old
-// directory id.
+// Keeps a controller's own entry among the voters up to date, if the log names them (KIP-853). A voter whose listener
+// has changed sends the new endpoint to the leader. A controller that is no voter joins the quorum if
+// `controller.quorum.auto.join.enable` is set. If it has lost its metadata directory, it first removes the voter with
+// its old directory id.
 //
 // Owner: the controller's loop. One request is in flight at a time, and a rejected one is tried again later.
 
@@ -29,14 +29,21 @@ package final class QuorumMembership {
 
     /// Sends the request that the present voters ask for, if any. Call it when the leader or the log has changed.
     package func updateVoterSet() {
-        let (quorum, own) = (driver.quorum, driver.senderInfo.endpoints)
-        guard !isRequestInFlight, !driver.isClosed, driver.node.isController, !own.isEmpty, quorum.leader != nil else { return }
+        let quorum = driver.quorum
+        let own = driver.senderInfo.endpoints
+        guard !isRequestInFlight, !driver.isClosed, driver.node.isController, !own.isEmpty, quorum.leader != nil else {
+            return
+        }
         if quorum.isVoter {
             guard quorum.voters.isDynamic, !driver.isActive, quorum.voters.moved(quorum.local, to: own) != quorum.voters
             else { return }
             send(update(own))
         } else if driver.node.bool("controller.quorum.auto.join.enable"), quorum.voters.isDynamic {
-            if let former = quorum.voters[quorum.local.id] { send(removal(of: former.key)) } else { send(addition(own)) }
+            if let former = quorum.voters[quorum.local.id] {
+                send(removal(of: former.key))
+            } else {
+                send(addition(own))
+            }
         }
     }
 
@@ -53,7 +60,8 @@ package final class QuorumMembership {
     }
 
     private func update(_ endpoints: [Voter.Endpoint]) -> UpdateRaftVoterRequest {
-        let (key, epoch) = (driver.quorum.local, driver.epoch)
+        let key = driver.quorum.local
+        let epoch = driver.epoch
         return UpdateRaftVoterRequest {
             $0.clusterId = driver.senderInfo.clusterId
             $0.currentLeaderEpoch = epoch.rawValue

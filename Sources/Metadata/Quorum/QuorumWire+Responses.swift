@@ -1,4 +1,5 @@
-// Converts the quorum's responses to those of the protocol, and back. An invalid response decodes to nil and counts as none.
+// Converts quorum responses to and from Kafka protocol messages. An invalid response decodes to nil and is treated as a
+// failed request.
 
 package import Basics
 package import Bytes
@@ -7,11 +8,11 @@ package import Raft
 package import Records
 package import WireProtocol
 
-/// Data beside a response of the quorum: batches of the log, or a piece of a snapshot.
+/// The data carried by a quorum response: log batches or a snapshot chunk.
 package enum QuorumPayload {
     case none
     case batches([RecordBatch])
-    case piece(ByteSlice)
+    case chunk(ByteSlice)
 }
 
 /// A response of one replica of the metadata log to another, as the protocol has it.
@@ -20,7 +21,7 @@ package protocol QuorumResponseMessage: ResponseWithErrorCode {
     /// Address of the leader that the response names.
     var nodeEndpoints: [NodeEndpoint] { get set }
     /// `data` has the batches or the bytes that belong to `response`.
-    init(_ response: QuorumResponse, _ data: RecordsField)
+    init(_ response: QuorumResponse, data: RecordsField)
     /// Returns nil if the response is invalid.
     func decoded() -> (response: QuorumResponse, payload: QuorumPayload)?
 }
@@ -36,7 +37,9 @@ package protocol LeaderAddress: WireStruct {
 extension LeaderAddress {
     package init(_ leader: NodeId, at address: SocketAddress) {
         self.init()
-        (nodeId, host, port) = (leader.rawValue, address.host, Port(clamping: address.port))
+        nodeId = leader.rawValue
+        host = address.host
+        port = Port(clamping: address.port)
     }
 
     var address: SocketAddress { SocketAddress(host: host, port: UInt16(clamping: port)) }
@@ -64,7 +67,8 @@ extension QuorumPartitionResponse {
     }
 
     func decoded(_ body: QuorumResponse.Body = .none) -> QuorumResponse {
-        QuorumResponse(error: QuorumError(errorCode), epoch: LeaderEpoch(leaderEpoch), leader: NodeId(leaderId), body: body)
+        QuorumResponse(
+            error: QuorumError(errorCode), epoch: LeaderEpoch(leaderEpoch), leader: NodeId(leaderId), body: body)
     }
 }
 
@@ -113,7 +117,7 @@ extension QuorumError {
 // MARK: Elections
 
 extension VoteResponse: QuorumResponseMessage {
-    package init(_ response: QuorumResponse, _ data: RecordsField) {
+    package init(_ response: QuorumResponse, data: RecordsField) {
         var partition = PartitionData(response)
         if case .vote(let isGranted) = response.body { partition.voteGranted = isGranted }
         self.init { $0.topics = [TopicData](metadataLog: partition) }
@@ -132,7 +136,7 @@ package protocol QuorumEpochResponse: QuorumResponseMessage {
 }
 
 extension QuorumEpochResponse {
-    package init(_ response: QuorumResponse, _ data: RecordsField) {
+    package init(_ response: QuorumResponse, data: RecordsField) {
         self.init { $0.topics = [TopicData](metadataLog: TopicData.PartitionData(response)) }
     }
 
@@ -148,7 +152,7 @@ extension EndQuorumEpochResponse: QuorumEpochResponse {}
 // MARK: Fetches
 
 extension FetchResponse: QuorumResponseMessage {
-    package init(_ response: QuorumResponse, _ data: RecordsField) {
+    package init(_ response: QuorumResponse, data: RecordsField) {
         var partition = PartitionData(response)
         partition.highWatermark = -1
         partition.logStartOffset = 0
@@ -157,7 +161,7 @@ extension FetchResponse: QuorumResponseMessage {
         case .entries(_, let highWatermark): partition.highWatermark = highWatermark.rawValue
         case .diverges(let other): partition.divergingEpoch = EpochEndOffset(other)
         case .needsSnapshot(let id): partition.snapshotId = SnapshotId(id)
-        case .none, .vote, .snapshotPiece: break
+        case .none, .vote, .snapshotChunk: break
         }
         self.init {
             $0.responses = [
@@ -195,9 +199,9 @@ extension EntryBatch {
 }
 
 extension FetchSnapshotResponse: QuorumResponseMessage {
-    package init(_ response: QuorumResponse, _ data: RecordsField) {
+    package init(_ response: QuorumResponse, data: RecordsField) {
         var partition = PartitionSnapshot(response)
-        if case .snapshotPiece(let id, let position, _, let size) = response.body {
+        if case .snapshotChunk(let id, let position, _, let size) = response.body {
             partition.snapshotId = SnapshotId(id)
             partition.position = Int64(position)
             partition.size = Int64(size)
@@ -218,8 +222,9 @@ extension FetchSnapshotResponse: QuorumResponseMessage {
         guard !partition.errorCode.isError, let bytes = partition.unalignedRecords.slice else {
             return (partition.decoded(), .none)
         }
-        let piece = QuorumResponse.Body.snapshotPiece(
-            partition.snapshotId.decoded, position: Int(partition.position), count: bytes.count, size: Int(partition.size))
-        return (partition.decoded(piece), .piece(bytes))
+        let chunk = QuorumResponse.Body.snapshotChunk(
+            partition.snapshotId.decoded, position: Int(partition.position), count: bytes.count,
+            size: Int(partition.size))
+        return (partition.decoded(chunk), .chunk(bytes))
     }
 }

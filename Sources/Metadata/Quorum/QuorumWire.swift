@@ -1,5 +1,6 @@
 // Converts the quorum's requests to those of the protocol, and back: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
-// FetchSnapshot of the metadata log. Also converts the voters to a control record. `QuorumWire+Responses` has the responses.
+// FetchSnapshot of the metadata log. Also converts the voters to a control record. `QuorumWire+Responses` has the
+// responses.
 
 import Basics
 import Bytes
@@ -10,14 +11,14 @@ package import WireProtocol
 package struct QuorumSenderInfo: Sendable {
     var clusterId: String
     var endpoints: [Voter.Endpoint]
-    var fetchBytesMax: Int
-    var snapshotBytesMax: Int
+    var maxFetchBytes: Int
+    var maxSnapshotBytes: Int
 
-    package init(clusterId: String, endpoints: [Voter.Endpoint], fetchBytesMax: Int, snapshotBytesMax: Int) {
+    package init(clusterId: String, endpoints: [Voter.Endpoint], maxFetchBytes: Int, maxSnapshotBytes: Int) {
         self.clusterId = clusterId
         self.endpoints = endpoints
-        self.fetchBytesMax = fetchBytesMax
-        self.snapshotBytesMax = snapshotBytesMax
+        self.maxFetchBytes = maxFetchBytes
+        self.maxSnapshotBytes = maxSnapshotBytes
     }
 }
 
@@ -27,8 +28,8 @@ package protocol QuorumRequestMessage: RequestMessage where Response: QuorumResp
     var clusterId: String? { get }
     /// Endpoints of a new leader that announces itself; empty in other requests.
     var announcedEndpoints: [Voter.Endpoint] { get }
-    /// Returns nil if the request is invalid or not about the metadata log. Older versions do not name the voter; they mean
-    /// `local`.
+    /// Returns nil if the request is invalid or not about the metadata log. Older versions do not name the voter; they
+    /// mean `local`.
     func decoded(for local: ReplicaKey, version: Int16) -> QuorumRequest?
     /// The response to a request that `decoded` returns nil for.
     var invalidRequestResponse: Response { get }
@@ -88,7 +89,9 @@ extension VotersRecord.Endpoint: NamedEndpoint {}
 extension NamedEndpoint {
     init(_ endpoint: Voter.Endpoint) {
         self.init()
-        (name, host, port) = (endpoint.name, endpoint.host, endpoint.port)
+        name = endpoint.name
+        host = endpoint.host
+        port = endpoint.port
     }
 }
 
@@ -110,7 +113,8 @@ extension FetchSnapshotResponse.SnapshotId: EndOffsetAndEpoch {}
 extension EndOffsetAndEpoch {
     init(_ id: OffsetAndEpoch) {
         self.init()
-        (endOffset, epoch) = (id.end.rawValue, id.epoch.rawValue)
+        endOffset = id.end.rawValue
+        epoch = id.epoch.rawValue
     }
 
     var decoded: OffsetAndEpoch { OffsetAndEpoch(end: Offset(endOffset), epoch: LeaderEpoch(epoch)) }
@@ -119,7 +123,7 @@ extension EndOffsetAndEpoch {
 // MARK: Requests
 
 extension VoteRequest: QuorumRequestMessage {
-    init(_ vote: QuorumRequest.Vote, _ sender: QuorumSenderInfo) {
+    init(_ vote: QuorumRequest.Vote, sender: QuorumSenderInfo) {
         self.init {
             $0.clusterId = sender.clusterId
             $0.voterId = vote.voter.id.rawValue
@@ -148,7 +152,7 @@ extension VoteRequest: QuorumRequestMessage {
 }
 
 extension BeginQuorumEpochRequest: QuorumRequestMessage {
-    init(_ epoch: LeaderEpoch, leader: NodeId, voter: ReplicaKey, _ sender: QuorumSenderInfo) {
+    init(_ epoch: LeaderEpoch, leader: NodeId, voter: ReplicaKey, sender: QuorumSenderInfo) {
         self.init {
             $0.clusterId = sender.clusterId
             $0.voterId = voter.id.rawValue
@@ -172,7 +176,7 @@ extension BeginQuorumEpochRequest: QuorumRequestMessage {
 }
 
 extension EndQuorumEpochRequest: QuorumRequestMessage {
-    init(_ epoch: LeaderEpoch, leader: NodeId, successors: [ReplicaKey], _ sender: QuorumSenderInfo) {
+    init(_ epoch: LeaderEpoch, leader: NodeId, successors: [ReplicaKey], sender: QuorumSenderInfo) {
         self.init {
             $0.clusterId = sender.clusterId
             $0.topics = [TopicData](
@@ -204,13 +208,13 @@ extension EndQuorumEpochRequest: QuorumRequestMessage {
 }
 
 extension FetchRequest: QuorumRequestMessage {
-    init(_ fetch: QuorumRequest.Fetch, _ sender: QuorumSenderInfo) {
+    init(_ fetch: QuorumRequest.Fetch, sender: QuorumSenderInfo) {
         self.init {
             $0.clusterId = sender.clusterId
             $0.replicaId = fetch.replica.id.rawValue
             $0.replicaState.replicaId = fetch.replica.id.rawValue
             $0.maxWaitMs = Int32(clamping: fetch.wait.wholeMilliseconds)
-            $0.maxBytes = Int32(clamping: sender.fetchBytesMax)
+            $0.maxBytes = Int32(clamping: sender.maxFetchBytes)
             $0.sessionEpoch = -1
             $0.topics = [
                 FetchTopic {
@@ -221,7 +225,7 @@ extension FetchRequest: QuorumRequestMessage {
                             $0.currentLeaderEpoch = fetch.epoch.rawValue
                             $0.fetchOffset = fetch.offset.rawValue
                             $0.lastFetchedEpoch = fetch.lastEpoch.rawValue
-                            $0.partitionMaxBytes = Int32(clamping: sender.fetchBytesMax)
+                            $0.partitionMaxBytes = Int32(clamping: sender.maxFetchBytes)
                             $0.replicaDirectoryId = fetch.replica.directory
                             $0.highWatermark = fetch.highWatermark.rawValue
                         }
@@ -247,11 +251,11 @@ extension FetchRequest: QuorumRequestMessage {
 }
 
 extension FetchSnapshotRequest: QuorumRequestMessage {
-    init(_ fetch: QuorumRequest.FetchSnapshot, _ sender: QuorumSenderInfo) {
+    init(_ fetch: QuorumRequest.FetchSnapshot, sender: QuorumSenderInfo) {
         self.init {
             $0.clusterId = sender.clusterId
             $0.replicaId = fetch.replica.id.rawValue
-            $0.maxBytes = Int32(clamping: sender.snapshotBytesMax)
+            $0.maxBytes = Int32(clamping: sender.maxSnapshotBytes)
             $0.topics = [
                 TopicSnapshot {
                     $0.name = MetadataStore.partition.topic
@@ -281,7 +285,7 @@ extension FetchSnapshotRequest: QuorumRequestMessage {
             QuorumRequest.FetchSnapshot(
                 epoch: LeaderEpoch(data.currentLeaderEpoch),
                 replica: ReplicaKey(id: NodeId(replicaId), directory: data.replicaDirectoryId),
-                snapshot: data.snapshotId.decoded, position: Int(data.position), bytesMax: Int(maxBytes)))
+                snapshot: data.snapshotId.decoded, position: Int(data.position), maxBytes: Int(maxBytes)))
     }
 
     package var invalidRequestResponse: Response {
@@ -308,9 +312,8 @@ extension VoterSet {
     init(_ record: VotersRecord) {
         self.init(
             record.voters.map { voter in
-                let (low, high) = (
-                    voter.kRaftVersionFeature.minSupportedVersion, voter.kRaftVersionFeature.maxSupportedVersion
-                )
+                let low = voter.kRaftVersionFeature.minSupportedVersion
+                let high = voter.kRaftVersionFeature.maxSupportedVersion
                 return Voter(
                     key: ReplicaKey(id: NodeId(voter.voterId), directory: voter.voterDirectoryId),
                     endpoints: voter.endpoints.map { Voter.Endpoint($0) }, versions: low...max(low, high))

@@ -1,12 +1,12 @@
-// CreateAcls and DeleteAcls. Without an authorizer the response is SECURITY_DISABLED, as in Kafka: tools that mirror clusters expect this
-// and continue.
+// CreateAcls and DeleteAcls. Without an authorizer the response is SECURITY_DISABLED, as in Kafka: tools that mirror
+// clusters expect this and continue.
 
 import Authorization
 import Controller
 package import WireProtocol
 
-extension CreateAclsResponse.AclCreationResult: ExplainedResult {}
-extension DeleteAclsResponse.DeleteAclsFilterResult: ExplainedResult {}
+extension CreateAclsResponse.AclCreationResult: ResultWithErrorMessage {}
+extension DeleteAclsResponse.DeleteAclsFilterResult: ResultWithErrorMessage {}
 
 extension CreateAclsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
@@ -16,7 +16,9 @@ extension CreateAclsRequest: ControllerRequest {
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            $0.results = creations.map { _ in Response.AclCreationResult(refused: code) { $0.errorMessage = code.accessMessage } }
+            $0.results = creations.map { _ in
+                Response.AclCreationResult(refused: code) { $0.errorMessage = code.accessMessage }
+            }
         }
     }
 

@@ -1,11 +1,11 @@
-// Topics that a broker makes by itself, because a client asks for them or for rejected records.
+// Topics that a broker auto-creates, on a client's request or for dead letters.
 
 package import Configuration
 package import WireProtocol
 
 extension CreateTopicsRequest.CreatableTopic {
-    /// A topic as the configuration of `node` says. What that leaves out comes from the controller, which has the same file in most
-    /// clusters.
+    /// Uses the partition count and replication factor set explicitly on `node`. Unset values default to the
+    /// controller's, which usually has the same configuration.
     package init(automatic name: String, on node: NodeConfiguration) {
         func own(_ key: String) -> Int? { node.origin(of: key) == .defaultValue ? nil : node.int(key) }
         self.init {

@@ -1,5 +1,5 @@
-// Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590, `Envelope`). The
-// response leaves when all loops of the controller's node have applied the change.
+// Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590,
+// `Envelope`). The response leaves when all loops of the controller's node have applied the change.
 
 import Authorization
 import Basics
@@ -24,7 +24,7 @@ extension MetadataDriver {
 extension CreateTopicsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.askController(
-            by: requester, refusingFrom: 6, { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
+            by: requester, refusingFrom: 6, decide: { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
 
@@ -39,7 +39,8 @@ extension CreateTopicsRequest: ControllerRequest {
 
 extension DeleteTopicsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.askController(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion)
+        driver.askController(
+            by: requester, refusingFrom: 5, decide: { $0.deleteTopics(self, quota: $1) }, completion: completion)
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
@@ -48,7 +49,8 @@ extension DeleteTopicsRequest: ControllerRequest {
 extension CreatePartitionsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.askController(
-            by: requester, refusingFrom: 3, { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
+            by: requester, refusingFrom: 3,
+            decide: { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
 

@@ -1,5 +1,5 @@
-// AlterConfigs replaces all values of a resource, IncrementalAlterConfigs (KIP-339) changes some. Each resource has its own
-// result.
+// AlterConfigs replaces all values of a resource, IncrementalAlterConfigs (KIP-339) changes some. Each resource has its
+// own result.
 
 import Authorization
 import Basics
@@ -9,7 +9,7 @@ package import WireProtocol
 
 extension ControllerRequest where Self: AlterConfigsRequestMessage {
     fileprivate static func response(_ results: [ResourceResult]) -> Response {
-        Response { $0.responses = results.map { .init($0.type, $0.name, $0.code, $0.message) } }
+        Response { $0.responses = results.map { .init($0.type, name: $0.name, code: $0.code, message: $0.message) } }
     }
 }
 
@@ -24,7 +24,9 @@ extension AlterConfigsRequest: ControllerRequest {
     }
 
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
+        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
+            completion($0.map(Self.response))
+        }
     }
 }
 
@@ -35,19 +37,22 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
                 type: resource.resourceType, name: resource.resourceName,
                 changes: resource.configs.map {
                     ConfigurationChange(
-                        key: $0.name, operation: ConfigurationChange.Operation(rawValue: $0.configOperation), value: $0.value)
+                        key: $0.name, operation: ConfigurationChange.Operation(rawValue: $0.configOperation),
+                        value: $0.value)
                 }, replacesAll: false)
         }
     }
 
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         if resources.count == 1, resources[0].resourceType == DescribeConfigsRequest.amqpType, !validateOnly {
-            return changeDefinitions(on: driver, completion)
+            return changeDefinitions(on: driver, completion: completion)
         }
-        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
+        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) {
+            completion($0.map(Self.response))
+        }
     }
 
-    private func changeDefinitions(on driver: MetadataDriver, _ completion: @escaping Completion) {
+    private func changeDefinitions(on driver: MetadataDriver, completion: @escaping Completion) {
         driver.askController({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
             completion(
                 result.map {

@@ -7,10 +7,11 @@ package import ClusterImage
 package import Log
 package import WireProtocol
 
-/// Who asks the active controller for something.
+/// The originator of a controller request.
 package struct Requester: Sendable {
     package var principal: Principal
-    /// The client that a broker forwards the request for. Without one no quota counts: the request came by a listener for controllers.
+    /// The client of a forwarded request. Nil for requests sent directly to a controller listener, which are exempt
+    /// from quotas.
     var client: RequestingClient?
 
     package init(principal: Principal, client: RequestingClient? = nil) {
@@ -23,20 +24,20 @@ package struct Requester: Sendable {
 package protocol ControllerRequest: ClusterRequest {
     typealias Completion = (Result<Response, MetadataFailure>) -> Void
 
-    /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the records are
-    /// committed. Only requests for tokens, and those that a quota limits, depend on who asks.
+    /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the
+    /// records are committed. Only requests for tokens, and those that a quota limits, depend on who asks.
     func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion)
     /// Returns `errorResponse`; requests that name the active controller add it.
     func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response
     /// Returns the error codes that `errorResponse` sets.
     static func errorCodes(in response: Response) -> [ErrorCode]
-    /// Returns the response if the active controller has an older release, which does not know the request. `reason` is for responses that have
-    /// a message.
+    /// Returns the response if the active controller has an older release, which does not know the request. `reason` is
+    /// for responses that have a message.
     func unsupportedResponse(_ reason: String) -> Response
     /// How long the client waits for the response, as the request says; nil if it does not say it.
     var clientTimeout: Duration? { get }
-    /// Returns how a client's request of `version` is sent again after an attempt that may have been carried out; nil if as it is.
-    /// `image` is the metadata at the first attempt.
+    /// Returns the form to retry with after an attempt that may have executed; nil to resend unchanged. `image` is the
+    /// metadata at the first attempt.
     func repeated(_ image: ClusterImage, version: Int16) -> RepeatedRequest<Self>?
 }
 
@@ -47,8 +48,11 @@ extension ControllerRequest {
     package var clientTimeout: Duration? { nil }
     package func repeated(_ image: ClusterImage, version: Int16) -> RepeatedRequest<Self>? { nil }
 
-    /// Whether the response is from a node that does not have the active controller, so that the request must go to another one.
-    static func isFromInactiveController(_ response: Response) -> Bool { errorCodes(in: response).contains(.notController) }
+    /// Whether the response is from a node that does not have the active controller, so that the request must go to
+    /// another one.
+    static func isFromInactiveController(_ response: Response) -> Bool {
+        errorCodes(in: response).contains(.notController)
+    }
 }
 
 extension ControllerRequest where Response: ResponseWithErrorCode {
@@ -57,21 +61,25 @@ extension ControllerRequest where Response: ResponseWithErrorCode {
 
 extension ControllerRequest where Self: AlterConfigsRequestMessage {
     package func errorResponse(_ code: ErrorCode) -> Response {
-        Response { $0.responses = resources.map { .init($0.resourceType, $0.resourceName, code, code.message) } }
+        Response {
+            $0.responses = resources.map {
+                .init($0.resourceType, name: $0.resourceName, code: code, message: code.message)
+            }
+        }
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
 
 extension ControllerRequest {
-    /// Handles what `client` may ask for. Requests of nodes come without a client.
+    /// Handles the parts of the request that `client` is authorized for. Inter-node requests have no client.
     func handle(on driver: MetadataDriver, for client: RequestingClient?, completion: @escaping Completion) {
         let requester = Requester(principal: client?.principal ?? .anonymous, client: client)
-        guard let client, let access = client.access(driver, Self.apiKey) else {
+        guard let client, let access = client.access(driver, api: Self.apiKey) else {
             return handle(on: driver, by: requester, completion: completion)
         }
         var request = self
-        switch request.restrict(to: access, RequestForm(version: client.version, isForControllers: false)) {
+        switch request.restrict(to: access, form: RequestForm(version: client.version, isForControllers: false)) {
         case .none, .partlyWithoutResponse: request.handle(on: driver, by: requester, completion: completion)
         case .refused(let response): completion(.success(response))
         case .partly(let complete):
@@ -87,7 +95,7 @@ extension ControllerRequest {
     }
 }
 
-extension Array where Element: ExplainedResult {
+extension Array where Element: ResultWithErrorMessage {
     /// Sets the message of all elements.
     func explained(by reason: String) -> [Element] {
         map { element in

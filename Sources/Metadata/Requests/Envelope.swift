@@ -17,8 +17,8 @@ package struct RequestingClient: Sendable {
 
     var principal: Principal
     var listener: String
-    /// Nil if the client cannot give the request up.
-    package var withdrawal: Withdrawal?
+    /// Nil if the client cannot cancel the request.
+    package var cancellation: RequestCancellation?
 
     package init(
         clientId: String?, correlationId: Int32, version: Int16, host: String, principal: Principal = .anonymous,
@@ -32,14 +32,17 @@ package struct RequestingClient: Sendable {
         self.listener = listener
     }
 
-    /// What the client may do; nil without an authorizer.
-    func access(_ driver: MetadataDriver, _ api: ApiKey) -> ClientAccess? {
-        guard let access = driver.access?.client(principal, host: host, driver.controller.image) else { return nil }
+    /// The client's permissions; nil without an authorizer.
+    func access(_ driver: MetadataDriver, api: ApiKey) -> ClientAccess? {
+        guard let access = driver.access?.client(principal, host: host, image: driver.controller.image) else {
+            return nil
+        }
         access.begin(api, correlationId: correlationId, clientId: clientId, listener: listener)
         return access
     }
 
-    /// `deadline`: the controller's time after which the request does not count; nil if that clock is not known.
+    /// Wraps `request` for forwarding. `deadline` is its expiry on the controller's clock; nil if that clock is
+    /// unknown.
     func envelope(_ request: some ControllerRequest, deadline: Int64?) -> EnvelopeRequest {
         EnvelopeRequest {
             $0.deadline = deadline ?? -1
@@ -49,10 +52,10 @@ package struct RequestingClient: Sendable {
         }
     }
 
-    /// Returns the response in an envelope; nil if another node has the active controller. After an error, and after an invalid
-    /// response, the request is not sent again, since the controller may have handled it.
+    /// Returns the response in an envelope; nil if another node has the active controller. After an error, and after an
+    /// invalid response, the request is not sent again, since the controller may have handled it.
     func open<Request: ControllerRequest>(
-        _ envelope: EnvelopeResponse, _ type: Request.Type
+        _ envelope: EnvelopeResponse, type: Request.Type
     ) -> Result<Request.Response?, ControllerClientError> {
         switch envelope.errorCode {
         case .none: break
@@ -96,8 +99,10 @@ extension Principal {
 
 extension EnvelopeRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        // The client may have given the request up since. If not, the broker sends it again.
-        guard deadline < 0 || driver.controllerTime <= deadline else { return completion(.success(errorResponse(.notController))) }
+        // The client may have abandoned an expired request. If not, the broker retries.
+        guard deadline < 0 || driver.controllerTime <= deadline else {
+            return completion(.success(errorResponse(.notController)))
+        }
         var reader = ByteReader(requestData)
         guard let header = try? RequestHeader(from: &reader),
             let type = driver.forwarded.first(where: { $0.apiKey == header.apiKey })
@@ -105,19 +110,19 @@ extension EnvelopeRequest: ControllerRequest {
         guard type.versions.contains(header.requestApiVersion) else {
             return completion(.success(errorResponse(.unsupportedVersion)))
         }
-        // A broker that does not say who its client is may send nothing in the client's name.
+        // A forwarded request must identify the client's principal.
         guard let principal = requestPrincipal.flatMap(Principal.init(data:)) else {
             return completion(.success(errorResponse(.principalDeserializationFailure)))
         }
         let client = RequestingClient(
             clientId: header.clientId, correlationId: header.correlationId, version: header.requestApiVersion,
             host: HostAddress(bytes: clientHostAddress.array)?.description ?? "", principal: principal)
-        EnvelopeRequest.handleContent(type, &reader, client, on: driver, completion)
+        EnvelopeRequest.handleContent(type, reader: &reader, client: client, on: driver, completion: completion)
     }
 
     private static func handleContent<Request: ControllerRequest>(
-        _ type: Request.Type, _ reader: inout ByteReader, _ client: RequestingClient, on driver: MetadataDriver,
-        _ completion: @escaping Completion
+        _ type: Request.Type, reader: inout ByteReader, client: RequestingClient, on driver: MetadataDriver,
+        completion: @escaping Completion
     ) {
         let version = client.version
         guard let request = try? Request(checking: &reader, version: version) else {
@@ -133,8 +138,8 @@ extension EnvelopeRequest: ControllerRequest {
 }
 
 extension EnvelopeResponse: ResponseWithErrorCode {
-    /// A response of an inactive controller is not sent to the client. The envelope gets the error instead, and the broker
-    /// tries another controller.
+    /// A response of an inactive controller is not sent to the client. The envelope gets the error instead, and the
+    /// broker tries another controller.
     package init<Request: ControllerRequest>(
         _ response: Request.Response, to type: Request.Type, version: Int16, correlationId: Int32
     ) {

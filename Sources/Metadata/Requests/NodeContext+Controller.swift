@@ -12,7 +12,9 @@ extension NodeContext {
     ) {
         let completion = Confined(completion, to: loop)
         controllerLoop.post {
-            guard let sender = self.controllerClient?.value else { return loop.post { completion.value(.failure(.stopped)) } }
+            guard let sender = self.controllerClient?.value else {
+                return loop.post { completion.value(.failure(.stopped)) }
+            }
             sender.send(request, of: client, deadline: self.controllerLoop.now + timeout) { result in
                 loop.post { completion.value(result) }
             }

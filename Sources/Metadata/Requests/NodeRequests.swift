@@ -1,5 +1,5 @@
-// Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and in-sync
-// replicas of partitions. `Controller` makes the decisions.
+// Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and
+// in-sync replicas of partitions. `Controller` makes the decisions.
 
 import Authorization
 import Basics
@@ -36,9 +36,12 @@ extension BrokerRegistrationRequest: ControllerRequest {
             id: id, incarnation: incarnationId,
             endpoints: listeners.map { RegisterBrokerRecord.BrokerEndpoint($0) }, rack: rack, directories: logDirs,
             features: features.map { RegisterBrokerRecord.BrokerFeature($0) })
-        if let code = driver.controller.registrationError(for: description) { return completion(.success(errorResponse(code))) }
+        if let code = driver.controller.registrationError(for: description) {
+            return completion(.success(errorResponse(code)))
+        }
         driver.sessions.forget(id)
-        // The broker has all its records if the same process registers again, or if the previous one recorded a clean shutdown.
+        // The broker has all its records if the same process registers again, or if the previous one recorded a clean
+        // shutdown.
         let known = driver.controller.image.brokers[id]
         let hasAllRecords = known.map { $0.incarnation == incarnationId || $0.epoch == previousBrokerEpoch } ?? true
         let records = driver.controller.register(description, epoch: epoch, hadCleanShutdown: hasAllRecords)
@@ -55,16 +58,19 @@ extension BrokerHeartbeatRequest: ControllerRequest {
         let otherBrokers = wantShutDown ? driver.controller.activeBrokers(except: id) : []
         let now = driver.loop.now
         let mayShutDown = driver.sessions.haveAppliedShutdown(
-            of: id, otherBrokers, locallyApplied: driver.visibleEnd + -1, now: now)
+            of: id, others: otherBrokers, locallyApplied: driver.visibleEnd + -1, now: now)
         var decision = driver.controller.processHeartbeat(self, mayShutDown: mayShutDown)
         if !decision.reply.errorCode.isError {
             driver.sessions.recordHeartbeat(
                 id, isStopping: wantShutDown, appliedOffset: Offset(currentMetadataOffset),
                 replicaLimit: replicaLimit < 0 ? nil : Int(replicaLimit), now: now)
             if wantShutDown, !decision.reply.shouldShutDown, !decision.records.isEmpty {
-                driver.sessions.recordControlledShutdown(id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
+                driver.sessions.recordControlledShutdown(
+                    id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
             }
-            if isSessionExpired, decision.records.isEmpty { decision.records = [VersionedRecord(.noOp(NoOpRecord()), 0)] }
+            if isSessionExpired, decision.records.isEmpty {
+                decision.records = [VersionedRecord(.noOp(NoOpRecord()), version: 0)]
+            }
             if let load { driver.recordLoad(load, of: id) }
             if driver.sessionTimer == nil { driver.scheduleSessionExpiry() }
         }
@@ -78,7 +84,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
                 })
         }
         // Most heartbeats change nothing, and rely on no record that could be lost.
-        if decision.records.isEmpty, driver.waiting.isEmpty { return respond(.success(decision.reply)) }
+        if decision.records.isEmpty, driver.pendingCommits.isEmpty { return respond(.success(decision.reply)) }
         driver.submit({ _ in decision }) { result in
             // If this node stops, its logs must not close before all loops have applied the change.
             if self.wantShutDown { driver.whenVisible { respond(result) } } else { respond(result) }
@@ -130,14 +136,18 @@ extension UpdateFeaturesRequest: ControllerRequest {
         guard isUpgrade, !decision.reply.errorCode.isError, !validateOnly else {
             return driver.submit({ _ in decision }, completion: completion)
         }
-        // The level of kraft.version is not in a metadata record: the leader writes the voters to the log instead (KIP-853).
-        driver.changeVoters(.recordInLog, deadline: driver.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { error in
+        // The level of kraft.version is not in a metadata record: the leader writes the voters to the log instead
+        // (KIP-853).
+        driver.changeVoters(.recordInLog, deadline: driver.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) {
+            error in
             guard error == nil else {
                 var response = self.errorResponse(.invalidUpdateVersion)
-                response.errorMessage = "The log cannot name the voters yet: all of them must have fetched from the leader first."
+                response.errorMessage =
+                    "The log cannot name the voters yet: all of them must have fetched from the leader first."
                 return completion(error == .notLeader ? .failure(.notController) : .success(response))
             }
-            driver.submit({ $0.updateFeatures(self, kraftVersion: driver.kraftVersion, voters: voters) }, completion: completion)
+            driver.submit(
+                { $0.updateFeatures(self, kraftVersion: driver.kraftVersion, voters: voters) }, completion: completion)
         }
     }
 }
@@ -148,7 +158,7 @@ extension AllocateProducerIdsRequest: ControllerRequest {
             return completion(.success(errorResponse(.staleBrokerEpoch)))
         }
         guard driver.controller.hasProducerIds else {
-            driver.logger.error("controller", "all producer ids are used up: idempotent producers get no id")
+            driver.logger.error("controller", message: "all producer ids are used up: idempotent producers get no id")
             return completion(.success(errorResponse(.unknownServerError)))
         }
         driver.submit({ $0.allocateProducerIds(for: NodeId(self.brokerId), epoch: self.brokerEpoch) }) { result in

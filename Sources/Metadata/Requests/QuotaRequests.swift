@@ -9,11 +9,11 @@ import Quotas
 package import WireProtocol
 
 extension MetadataDriver {
-    /// Asks for a change of partitions within the quota of the client. Requests of version `strictVersion` and later get errors for
-    /// what exceeds it. With earlier ones the change is made, and the client has to wait afterwards.
+    /// Submits a partition change under the client's mutation quota. From `strictVersion` on, changes over the quota
+    /// are rejected; with older versions they succeed and the client is throttled afterward.
     func askController<Reply: ResponseMessage>(
         by requester: Requester, refusingFrom strictVersion: Int16,
-        _ decide: (inout Controller, PartitionQuota) -> Decision<Reply>,
+        decide: (inout Controller, PartitionQuota) -> Decision<Reply>,
         completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         guard let client = requester.client, controller.image.quotas.isLimited(.mutation) else {
@@ -31,7 +31,7 @@ extension MetadataDriver {
                 return !result.isRefused
             }
         }) { result in
-            // The time until the records are committed counts as waiting.
+            // Deduct the commit latency from the throttle time.
             let remaining = max(.zero, delay - (self.loop.now - start))
             completion(
                 result.map { reply in
@@ -43,7 +43,7 @@ extension MetadataDriver {
     }
 }
 
-extension AlterClientQuotasResponse.EntryData: ExplainedResult {}
+extension AlterClientQuotasResponse.EntryData: ResultWithErrorMessage {}
 
 extension AlterClientQuotasRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {

@@ -1,7 +1,5 @@
-// How a request is sent again after an attempt that may have been carried out.
-//
-// Most requests are sent as they are. A deletion names the topics by the ids that they had at the first attempt: somebody may have made
-// a new topic of the same name since.
+// Safe retries of controller requests that may already have executed. Most are resent unchanged. DeleteTopics is
+// retried with the topic IDs from the first attempt, so it cannot delete a topic recreated under the same name.
 
 import Basics
 package import ClusterImage
@@ -10,7 +8,7 @@ package import WireProtocol
 /// A request for further attempts.
 package struct RepeatedRequest<Request: ControllerRequest> {
     package var request: Request
-    /// Makes a response to the first form of the request.
+    /// Converts the retry's response into a response to the original request.
     package var restore: (Request.Response) -> Request.Response
 }
 

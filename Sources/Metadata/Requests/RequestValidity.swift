@@ -1,28 +1,28 @@
-// Until when a client's request counts that a broker forwards.
+// Expiry of forwarded client requests.
 //
-// A client that has given a request up may have asked another broker since, and built on the result. So what it has given up must not
-// be done any more. A broker makes no attempt after the connection of the client has ended, or after the time that the request names as
-// its timeout. An attempt can be under way for long, in a broken link or in a controller that stands still. So the envelope says until
-// when it counts, by the controller's own clock. A controller of Apache Kafka does not know that field. What has not reached it when
-// this node looks for another controller is dropped with the connection.
+// A client that abandons a request may retry through another broker and build on the result, so the abandoned request
+// must not execute later. The broker stops retrying when the client disconnects or the request times out. Because a
+// broken link or a stalled controller can delay an attempt, the envelope also carries a deadline on the controller's
+// clock. Apache Kafka controllers ignore that field; undelivered requests are dropped with the connection when this
+// node switches controllers.
 
 import Basics
 import Environment
 import Synchronization
 import WireProtocol
 
-/// Whether the client of a request has given it up. Any thread may call.
-package final class Withdrawal: Sendable {
+/// A thread-safe flag that is set when the client abandons its request.
+package final class RequestCancellation: Sendable {
     private let hasHappened = Atomic(false)
 
     package init() {}
 
-    package var isDone: Bool { hasHappened.load(ordering: .relaxed) }
-    package func withdraw() { hasHappened.store(true, ordering: .relaxed) }
+    package var isCanceled: Bool { hasHappened.load(ordering: .relaxed) }
+    package func cancel() { hasHappened.store(true, ordering: .relaxed) }
 }
 
-/// What a broker knows of the clock of the active controller, by the responses to its heartbeats. Wall clocks may differ; this needs only
-/// that the clocks of both run equally fast from one heartbeat to the next.
+/// A broker's estimate of the active controller's clock, from heartbeat responses. It tolerates wall-clock skew and
+/// requires only equal clock rates between heartbeats.
 struct ControllerClock {
     private var leader = NodeId.none
     private var time: Int64 = -1
@@ -30,10 +30,12 @@ struct ControllerClock {
 
     /// `time` is that of a response that has just arrived.
     mutating func learn(_ time: Int64, of leader: NodeId, at now: Instant) {
-        (self.leader, self.time, learnedAt) = (leader, time, now)
+        self.leader = leader
+        self.time = time
+        learnedAt = now
     }
 
-    /// The time of `leader` at `instant`, or earlier by as much as the response was under way; nil if it is not known.
+    /// The time on `leader` at `instant`, underestimated by the response's transit time; nil if unknown.
     func time(of leader: NodeId, at instant: Instant) -> Int64? {
         guard self.leader == leader, time >= 0 else { return nil }
         return time + (instant - learnedAt).wholeMilliseconds

@@ -1,4 +1,5 @@
-// Requests for delegation tokens (KIP-48). The controller finds a token by its secret, and adds the secret to a new one.
+// Requests for delegation tokens (KIP-48). The controller finds a token by its secret, and adds the secret to a new
+// one.
 
 import Authorization
 package import Basics
@@ -47,13 +48,16 @@ extension MetadataDriver {
         guard let tokenKey else { return completion(.success(TokenExpiry(errorCode: .delegationTokenAuthDisabled))) }
         let now = environment.clock.wallClock
         let id = controller.image.delegationTokens.first { tokenKey.isSecret(secret.array, of: $0.tokenId) }?.tokenId
-        askController({ $0.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now) }, completion: completion)
+        askController(
+            { $0.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now) }, completion: completion)
     }
 
-    /// Begins to remove tokens that have ended. Inside the controller's loop, once the node serves.
+    /// Starts periodic removal of expired tokens. Call on the controller's loop after startup.
     package func startTokenExpiry(of context: NodeContext) {
         guard tokenKey != nil else { return }
-        context.every(.milliseconds(Int64(node.int("delegation.token.expiry.check.interval.ms")))) { self.removeExpiredTokens() }
+        context.every(.milliseconds(Int64(node.int("delegation.token.expiry.check.interval.ms")))) {
+            self.removeExpiredTokens()
+        }
     }
 
     private func removeExpiredTokens() {
@@ -66,7 +70,7 @@ extension MetadataDriver {
 
 /// A request for a token. Nodes have no tokens.
 package protocol DelegationTokenRequest: ControllerRequest where Response: ResponseWithErrorCode {
-    /// Returns the response to `requester`, who may not ask.
+    /// Returns the error response for a `requester` that is not allowed to make this request.
     func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response
 }
 
@@ -103,13 +107,15 @@ extension ExpireDelegationTokenRequest: DelegationTokenRequest {
 extension RenewDelegationTokenResponse {
     fileprivate init(_ end: TokenExpiry) {
         self.init()
-        (errorCode, expiryTimestampMs) = (end.errorCode, end.milliseconds)
+        errorCode = end.errorCode
+        expiryTimestampMs = end.milliseconds
     }
 }
 
 extension ExpireDelegationTokenResponse {
     fileprivate init(_ end: TokenExpiry) {
         self.init()
-        (errorCode, expiryTimestampMs) = (end.errorCode, end.milliseconds)
+        errorCode = end.errorCode
+        expiryTimestampMs = end.milliseconds
     }
 }

@@ -1,4 +1,5 @@
-// AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in with them.
+// AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in
+// with them.
 
 import Authorization
 import Bytes
@@ -6,7 +7,7 @@ import Controller
 import Security
 package import WireProtocol
 
-extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ExplainedResult {}
+extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ResultWithErrorMessage {}
 
 extension AlterUserScramCredentialsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
@@ -14,7 +15,8 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
             var keys: [ScramKeys] = []
             for upsertion in upsertions {
                 let credential = try ScramCredential(
-                    ScramMechanism(rawValue: upsertion.mechanism) ?? .sha256, saltedPassword: upsertion.saltedPassword.array,
+                    ScramMechanism(rawValue: upsertion.mechanism) ?? .sha256,
+                    saltedPassword: upsertion.saltedPassword.array,
                     salt: upsertion.salt.array, iterations: Int(upsertion.iterations))
                 keys.append(
                     ScramKeys(storedKey: ByteSlice(credential.storedKey), serverKey: ByteSlice(credential.serverKey)))
@@ -31,7 +33,8 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
     package func errorResponse(_ code: ErrorCode) -> Response {
         let names = Set(deletions.map(\.name) + upsertions.map(\.name)).sorted()
         return Response {
-            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(refused: code) { $0.user = name } }
+            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(refused: code) { $0.user = name }
+            }
         }
     }
 

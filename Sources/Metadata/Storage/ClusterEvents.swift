@@ -1,5 +1,5 @@
-// What has changed in the cluster lately, for people: the newest records of the metadata log, in words. Events are read from the
-// log and stored nowhere else. They go back as far as the log does, but by at most `ClusterEventReader.bytesMax`.
+// Human-readable recent cluster events, derived from the metadata log and stored nowhere else. At most
+// `ClusterEventReader.maxBytes` bytes of the log are scanned.
 
 import Balance
 package import Basics
@@ -11,7 +11,7 @@ package import Log
 import Records
 import WireProtocol
 
-/// What one decision of the controller has changed.
+/// A change made by one controller decision.
 package struct ClusterEvent: Hashable, Sendable {
     package var time: Timestamp
     /// A word such as `leader-elected`.
@@ -23,32 +23,40 @@ package struct ClusterEvent: Hashable, Sendable {
     package var value = ""
 }
 
-/// Reads the events. May be passed to the pool, where it may wait for the disk.
+/// Reads events from the metadata log. May block on disk, and can run on the thread pool.
 package struct ClusterEventReader: Sendable {
     /// More than the default of `metadata.max.retention.bytes`.
-    private static let bytesMax = 128 << 20
+    private static let maxBytes = 128 << 20
     /// Offsets of one step back: about 1 MiB of no-op records.
     private static let stepSize: Int64 = 14_000
-    /// The size of a batch with a no-op record. A quiet cluster writes two each second, a million in a week. No event fits into so few
-    /// bytes.
+    /// The size of a batch with a no-op record. A quiet cluster writes two each second, a million in a week. No event
+    /// fits into so few bytes.
     private static let noOpSize = 72
 
     private let log: PartitionLog
 
     package init(_ log: PartitionLog) { self.log = log }
 
-    /// Returns the newest events, newest first, at least `countMax` if there are so many. `image` has the names of topics.
-    package func newest(_ countMax: Int, _ image: ClusterImage) -> [ClusterEvent] {
+    /// Returns the newest events, newest first, at least `maxCount` if there are so many. `image` has the names of
+    /// topics.
+    package func newest(_ maxCount: Int, image: ClusterImage) -> [ClusterEvent] {
         var names = Dictionary(uniqueKeysWithValues: image.topics.lazy.map { ($0.key, $0.value.name) })
-        var (events, end, bytesLeft) = ([ClusterEvent](), log.endOffset, ClusterEventReader.bytesMax)
+        var events: [ClusterEvent] = []
+        var end = log.endOffset
+        var bytesLeft = ClusterEventReader.maxBytes
         let first = log.startOffset
-        while end > first, events.count < countMax, bytesLeft > 0 {
+        while end > first, events.count < maxCount, bytesLeft > 0 {
             let begin = max(first, end + -ClusterEventReader.stepSize)
-            var (found, next) = ([ClusterEvent](), begin)
-            while next < end, bytesLeft > 0, let batches = try? log.batches(from: next, countMax: 1 << 20), !batches.isEmpty {
+            var found: [ClusterEvent] = []
+            var next = begin
+            while next < end, bytesLeft > 0, let batches = try? log.batches(from: next, maxCount: 1 << 20),
+                !batches.isEmpty
+            {
                 for batch in batches where batch.header.baseOffset >= begin && batch.header.baseOffset < end {
                     bytesLeft -= batch.bytes.count
-                    if batch.bytes.count > ClusterEventReader.noOpSize { found += ClusterEvent.all(in: batch, &names) }
+                    if batch.bytes.count > ClusterEventReader.noOpSize {
+                        found += ClusterEvent.all(in: batch, names: &names)
+                    }
                 }
                 next = batches.last?.header.nextOffset ?? end
             }
@@ -68,7 +76,7 @@ extension MetadataDriver {
 extension ClusterEvent {
     private static let idLength = 22
 
-    /// With the names of topics in place of their ids. Those of deleted topics are found further back.
+    /// Replaces topic IDs with names. Names of deleted topics come from older records.
     fileprivate func naming(_ names: [String: String]) -> ClusterEvent {
         var event = self
         event.subjects = subjects.map { subject in
@@ -78,21 +86,26 @@ extension ClusterEvent {
         return event
     }
 
-    /// The events of one batch, which the controller has decided at once. Equal changes of several things are one event.
-    fileprivate static func all(in batch: RecordBatch, _ names: inout [Uuid: String]) -> [ClusterEvent] {
+    /// The events in one batch. Identical changes to several subjects are merged.
+    fileprivate static func all(in batch: RecordBatch, names: inout [Uuid: String]) -> [ClusterEvent] {
         guard let records = try? batch.plainRecords() else { return [] }
         var events: [ClusterEvent] = []
         for (_, record) in records {
-            guard let value = record.value, let change = Change(value, key: record.key, batch.header.isControl, &names) else {
+            guard let value = record.value,
+                let change = Change(value, key: record.key, isControl: batch.header.isControl, names: &names)
+            else {
                 continue
             }
-            let index = events.firstIndex { $0.kind == change.kind && $0.detail == change.detail && $0.value == change.value }
+            let index = events.firstIndex {
+                $0.kind == change.kind && $0.detail == change.detail && $0.value == change.value
+            }
             if let index {
                 if !events[index].subjects.contains(change.subject) { events[index].subjects.append(change.subject) }
             } else {
                 events.append(
                     ClusterEvent(
-                        time: batch.header.maxTimestamp, kind: change.kind, subjects: [change.subject], detail: change.detail,
+                        time: batch.header.maxTimestamp, kind: change.kind, subjects: [change.subject],
+                        detail: change.detail,
                         value: change.value))
             }
         }
@@ -102,30 +115,35 @@ extension ClusterEvent {
     /// What one record has changed.
     private struct Change {
         /// Characters of a value.
-        private static let valueMax = 200
+        private static let maxValue = 200
 
         var kind: String
         var subject: String
         var detail = ""
         var value = ""
 
-        /// Nil for records that mean nothing to people.
-        init?(_ value: [UInt8], key: [UInt8]?, _ isControl: Bool, _ names: inout [Uuid: String]) {
+        /// Nil for records of no interest to operators.
+        init?(_ value: [UInt8], key: [UInt8]?, isControl: Bool, names: inout [Uuid: String]) {
             if isControl {
                 guard ControlType(key: key) == .leaderChange,
-                    let message = try? LeaderChangeMessage(decoding: ByteSlice(value), version: 0), message.leaderId >= 0
+                    let message = try? LeaderChangeMessage(decoding: ByteSlice(value), version: 0),
+                    message.leaderId >= 0
                 else { return nil }
                 self.init(kind: "controller-elected", subject: "controller \(message.leaderId)")
                 return
             }
             guard let record = try? MetadataRecord(decoding: ByteSlice(value)) else { return nil }
             if case .topic(let record) = record { names[record.topicId] = record.name }
-            guard let found = Change.ofNode(record) ?? Change.ofTopic(record, names) ?? Change.ofSetting(record) else { return nil }
+            guard let found = Change.ofNode(record) ?? Change.ofTopic(record, names: names) ?? Change.ofSetting(record)
+            else { return nil }
             self = found
         }
 
         private init(kind: String, subject: String, detail: String = "", value: String = "") {
-            (self.kind, self.subject, self.detail, self.value) = (kind, subject, detail, value)
+            self.kind = kind
+            self.subject = subject
+            self.detail = detail
+            self.value = value
         }
 
         private static func ofNode(_ record: MetadataRecord) -> Change? {
@@ -136,13 +154,15 @@ extension ClusterEvent {
             case .fenceBroker(let record): return broker("broker-fenced", record.id)
             case .unfenceBroker(let record): return broker("broker-unfenced", record.id)
             case .brokerRegistrationChange(let record):
-                if record.fenced != 0 { return broker(record.fenced > 0 ? "broker-fenced" : "broker-unfenced", record.brokerId) }
+                if record.fenced != 0 {
+                    return broker(record.fenced > 0 ? "broker-fenced" : "broker-unfenced", record.brokerId)
+                }
                 return record.inControlledShutdown > 0 ? broker("broker-stopping", record.brokerId) : nil
             default: return nil
             }
         }
 
-        private static func ofTopic(_ record: MetadataRecord, _ names: [Uuid: String]) -> Change? {
+        private static func ofTopic(_ record: MetadataRecord, names: [Uuid: String]) -> Change? {
             switch record {
             case .topic(let record): return Change(kind: "topic-created", subject: record.name)
             case .removeTopic(let record):
@@ -162,8 +182,8 @@ extension ClusterEvent {
             }
         }
 
-        /// Brokers alone have secret settings: those of the type password, and perhaps some that the table does not have.
-        private static func isSecret(_ key: String, _ kind: ConfigurationResource.Kind?) -> Bool {
+        /// Only broker settings can be secret: passwords and, as a precaution, unknown settings.
+        private static func isSecret(_ key: String, kind: ConfigurationResource.Kind?) -> Bool {
             guard kind == .broker || kind == nil else { return false }
             return KeyTable.broker[key].map { $0.kind == .password } ?? true
         }
@@ -171,14 +191,16 @@ extension ClusterEvent {
         private static func ofSetting(_ record: MetadataRecord) -> Change? {
             switch record {
             // Clients of AMQP change these with each connection.
-            case .config(let record) where DefinitionShard.isOne(record.resourceName): return nil
+            case .config(let record) where DefinitionShard.isShard(record.resourceName): return nil
             case .config(let record) where record.resourceName == BalanceLedger.group: return nil
             case .config(let record):
                 let kind = ConfigurationResource.Kind(rawValue: record.resourceType)
-                let owner = record.resourceName.isEmpty ? "all brokers" : "\(kind?.title ?? "resource") \(record.resourceName)"
+                let owner =
+                    record.resourceName.isEmpty ? "all brokers" : "\(kind?.title ?? "resource") \(record.resourceName)"
                 return Change(
-                    kind: record.value == nil ? "setting-removed" : "setting-changed", subject: record.name, detail: owner,
-                    value: isSecret(record.name, kind) ? "" : String((record.value ?? "").prefix(valueMax)))
+                    kind: record.value == nil ? "setting-removed" : "setting-changed", subject: record.name,
+                    detail: owner,
+                    value: isSecret(record.name, kind: kind) ? "" : String((record.value ?? "").prefix(maxValue)))
             case .accessControlEntry(let record):
                 return Change(kind: "rule-created", subject: record.principal, detail: record.resourceName)
             case .removeAccessControlEntry: return Change(kind: "rule-deleted", subject: "a rule")

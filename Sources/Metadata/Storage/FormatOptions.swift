@@ -1,7 +1,8 @@
-// Options for formatting a node's storage: the first voters, and the levels of the cluster's features (KIP-853, KIP-1022).
+// Options for formatting a node's storage: the first voters, and the levels of the cluster's features (KIP-853,
+// KIP-1022).
 //
-// A node that belongs to a quorum of several must be formatted by a command, so that no two nodes begin two clusters. A lone
-// node formats itself, and so does one whose configuration names the voters and the cluster id.
+// A node that belongs to a quorum of several must be formatted by a command, so that no two nodes begin two clusters. A
+// lone node formats itself, and so does one whose configuration names the voters and the cluster id.
 
 package import Basics
 package import ClusterImage
@@ -52,9 +53,10 @@ package struct FormatOptions: Sendable {
         return FormatOptions(voters: .standalone)
     }
 
-    /// Sets the requested level of kraft.version. At level 0 the configuration names the voters; at level 1 an option must.
-    /// `isDynamic` says whether such an option was given.
-    package mutating func setKraftVersion(_ level: Int16, isDynamic: Bool, _ node: NodeConfiguration) throws(StartFailure) {
+    /// Sets the requested level of kraft.version. At level 0 the configuration names the voters; at level 1 an option
+    /// must. `isDynamic` says whether such an option was given.
+    package mutating func setKraftVersion(_ level: Int16, isDynamic: Bool, node: NodeConfiguration) throws(StartFailure)
+    {
         let options = "--standalone, --initial-controllers or --no-initial-controllers"
         switch level {
         case 0:
@@ -82,7 +84,8 @@ package struct FormatOptions: Sendable {
         guard parts.count == 2 else { return known.level + known.count - 1 }
         // Of the steps of 3.3, only the last one is supported.
         let shift: Int16 = name == "3.3" ? 3 : 0
-        guard parts[1].hasPrefix("IV"), let step = Int16(parts[1].dropFirst(2)), (shift..<shift + known.count).contains(step)
+        guard parts[1].hasPrefix("IV"), let step = Int16(parts[1].dropFirst(2)),
+            (shift..<shift + known.count).contains(step)
         else { return nil }
         return known.level + step - shift
     }
@@ -98,7 +101,7 @@ package struct FormatOptions: Sendable {
     }
 
     /// Returns the voters for the first checkpoint; nil if it names none.
-    package func record(own: Voter, _ node: NodeConfiguration) throws(StartFailure) -> VotersRecord? {
+    package func record(own: Voter, node: NodeConfiguration) throws(StartFailure) -> VotersRecord? {
         switch voters {
         case .none: return nil
         case .standalone: return VoterSet([own]).record
@@ -137,12 +140,13 @@ package struct FormatOptions: Sendable {
     private static let firstLevelWithUsers: Int16 = 11
     private static let firstLevelWithEligibleLeaders: Int16 = 23
 
-    /// Returns the level that a new cluster with a level of metadata.version has of another feature, as in Kafka: nodes of that release
-    /// must be able to join. Nil for features that do not depend on it.
+    /// Returns a feature's default level for a metadata.version, matching Kafka so that nodes of that release can join.
+    /// Nil for independent features.
     private static func level(of feature: String, withMetadata level: Int16) -> Int16? {
         // The levels of metadata.version with which the levels 1, 2 and so on begin.
         let first: [String: [Int16]] = [
-            "eligible.leader.replicas.version": [26], "group.version": [22], "share.version": [28, 31], "streams.version": [29],
+            "eligible.leader.replicas.version": [26], "group.version": [22], "share.version": [28, 31],
+            "streams.version": [29],
             "transaction.version": [24, 24],
         ]
         return first[feature].map { Int16(clamping: $0.count { $0 <= level }) }
@@ -165,14 +169,15 @@ package struct FormatOptions: Sendable {
         }
         let replicas = "eligible.leader.replicas.version"
         guard levels[replicas] ?? 0 == 0 || metadataLevel >= FormatOptions.firstLevelWithEligibleLeaders else {
-            throw .refused("\(replicas)=1 needs metadata.version=\(FormatOptions.firstLevelWithEligibleLeaders) (4.0) at least")
+            throw .refused(
+                "\(replicas)=1 needs metadata.version=\(FormatOptions.firstLevelWithEligibleLeaders) (4.0) at least")
         }
         let features: [VersionedRecord] = SupportedFeatures.bootstrapRecords.compactMap { entry in
             guard case .featureLevel(var record) = entry.record else { return entry }
-            let usual = FormatOptions.level(of: record.name, withMetadata: metadataLevel) ?? record.featureLevel
-            record.featureLevel = levels[record.name] ?? min(usual, record.featureLevel)
-            return record.featureLevel > 0 ? VersionedRecord(.featureLevel(record), entry.version) : nil
+            let defaultLevel = FormatOptions.level(of: record.name, withMetadata: metadataLevel) ?? record.featureLevel
+            record.featureLevel = levels[record.name] ?? min(defaultLevel, record.featureLevel)
+            return record.featureLevel > 0 ? VersionedRecord(.featureLevel(record), version: entry.version) : nil
         }
-        return features + users.map { VersionedRecord(.userScramCredential($0), 0) }
+        return features + users.map { VersionedRecord(.userScramCredential($0), version: 0) }
     }
 }

@@ -1,6 +1,6 @@
-// Reads the metadata in a log directory for `martlet` commands: the newest complete snapshot and the log after it. Changes
-// nothing, and works beside a running node. Includes records that are not committed yet, but not the torn end that a crash
-// leaves.
+// Reads the metadata in a log directory for `martlet` commands: the newest complete snapshot and the log after it.
+// Changes nothing, and works beside a running node. Includes records that are not committed yet, but not the torn end
+// that a crash leaves.
 
 package import Basics
 package import ClusterImage
@@ -25,19 +25,20 @@ package struct MetadataInspection: Sendable {
     /// Damage that ended the reading before the end of the log.
     package let fault: String?
 
-    /// Reads the log directory `folder`; the directory of the metadata log itself works, too.
-    package init(_ folder: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    /// Reads the log directory `directory`; the directory of the metadata log itself works, too.
+    package init(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let name = "/" + MetadataStore.partition.description
-        let root = folder.hasSuffix(name) ? String(folder.dropLast(name.utf8.count)) : folder
-        let store = MetadataStore(folder: root, fileSystem)
+        let root = directory.hasSuffix(name) ? String(directory.dropLast(name.utf8.count)) : directory
+        let store = MetadataStore(logDirectory: root, fileSystem: fileSystem)
         guard try fileSystem.storage.attributes(store.directory) != nil else {
-            throw .malformed(path: folder, reason: "has no metadata log")
+            throw .malformed(path: directory, reason: "has no metadata log")
         }
-        let identity = try MetaProperties(reading: root, fileSystem)
+        let identity = try MetaProperties(reading: root, fileSystem: fileSystem)
         var replay = MetadataReplay(
-            ClusterImage(clusterId: identity?.clusterId ?? ""), voters: VoterHistory(VoterSet()), directory: store.directory)
-        snapshotEnd = try MetadataInspection.replaySnapshot(store, &replay)
-        fault = try MetadataInspection.replayLog(store, from: snapshotEnd, &replay)
+            ClusterImage(clusterId: identity?.clusterId ?? ""), voters: VoterHistory(VoterSet()),
+            directory: store.directory)
+        snapshotEnd = try MetadataInspection.replaySnapshot(store, replay: &replay)
+        fault = try MetadataInspection.replayLog(store, from: snapshotEnd, replay: &replay)
         image = replay.image
         kraftVersion = replay.kraftVersion
         voters = replay.voters.latest.voters.map { voter in
@@ -48,7 +49,9 @@ package struct MetadataInspection: Sendable {
     }
 
     /// Applies the newest complete snapshot. The log has the records between it and a newer one that is incomplete.
-    private static func replaySnapshot(_ store: MetadataStore, _ replay: inout MetadataReplay) throws(StorageError) -> Offset {
+    private static func replaySnapshot(_ store: MetadataStore, replay: inout MetadataReplay) throws(StorageError)
+        -> Offset
+    {
         var failure: StorageError?
         for file in try store.snapshots().reversed() {
             do throws(StorageError) {
@@ -65,19 +68,21 @@ package struct MetadataInspection: Sendable {
     }
 
     private static func replayLog(
-        _ store: MetadataStore, from start: Offset, _ replay: inout MetadataReplay
+        _ store: MetadataStore, from start: Offset, replay: inout MetadataReplay
     ) throws(StorageError) -> String? {
-        let bases = try LogVerification.segments(in: store.directory, store.fileSystem)
+        let bases = try LogVerification.segments(in: store.directory, fileSystem: store.fileSystem)
         var next = start
         // A running node may remove old segments meanwhile.
         let first = bases.lastIndex { $0 <= start } ?? 0
         for base in bases[first...] {
-            let path = store.directory + "/" + SegmentFiles.name(base, .log)
+            let path = store.directory + "/" + SegmentFiles.name(base, kind: .log)
             let (file, size) = try store.fileSystem.storage.openWithSize(path)
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             while let batch = try scanner.next() {
                 guard batch.header.lastOffset >= start else { continue }
-                guard batch.header.baseOffset <= next else { return "\(path): records from offset \(next) on are missing" }
+                guard batch.header.baseOffset <= next else {
+                    return "\(path): records from offset \(next) on are missing"
+                }
                 try replay.apply(batch)
                 next = batch.header.nextOffset
             }

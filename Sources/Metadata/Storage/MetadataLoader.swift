@@ -11,7 +11,7 @@ import Raft
 import Records
 import WireProtocol
 
-/// The metadata log with all that follows from its contents.
+/// The metadata log and the state rebuilt from it.
 package struct LoadedMetadata: Sendable {
     var store: MetadataStore
     /// Loads the image again after a truncation.
@@ -33,7 +33,7 @@ struct ReloadedMetadata: Sendable {
 }
 
 package struct MetadataLoader: Sendable {
-    private let folder: LogFolder
+    private let directory: LogDirectory
     private let identity: MetaProperties
     private let node: NodeConfiguration
     private let store: MetadataStore
@@ -41,40 +41,47 @@ package struct MetadataLoader: Sendable {
     private var replay: MetadataReplay
     private var replayedBytes = 0
 
-    package init(folder: LogFolder, identity: MetaProperties, node: NodeConfiguration, logger: Logger) {
-        self.folder = folder
+    package init(directory: LogDirectory, identity: MetaProperties, node: NodeConfiguration, logger: Logger) {
+        self.directory = directory
         self.identity = identity
         self.node = node
         self.logger = logger
-        store = MetadataStore(folder: folder.path, folder.fileSystem)
+        store = MetadataStore(logDirectory: directory.path, fileSystem: directory.fileSystem)
         replay = MetadataReplay(
-            ClusterImage(clusterId: identity.clusterId), voters: VoterHistory(node.staticVoters), directory: store.directory)
+            ClusterImage(clusterId: identity.clusterId), voters: VoterHistory(node.staticVoters),
+            directory: store.directory)
     }
 
     package mutating func load(seed: UInt64) throws(StorageError) -> LoadedMetadata {
-        try folder.fileSystem.storage.createDirectory(store.directory)
+        try directory.fileSystem.storage.createDirectory(store.directory)
         let state = try store.readState()
-        let start = try LogVerification.segments(in: store.directory, folder.fileSystem).first
+        let start = try LogVerification.segments(in: store.directory, fileSystem: directory.fileSystem).first
         let snapshot = try newestSnapshot(reaching: start ?? .zero)
         var bootstrap = try replaySnapshot(snapshot)
         let end = snapshot?.file.end ?? .zero
-        let log = try openLog(start: start, snapshot: end, epochMax: state.epoch)
-        // The log must begin again at the snapshot in two cases: the process ended after it had received the snapshot and
-        // before it had replaced the log, or the log has lost records that others had committed.
+        let log = try openLog(start: start, snapshot: end, maxEpoch: state.epoch)
+        // The log must begin again at the snapshot in two cases: the process ended after it had received the snapshot
+        // and before it had replaced the log, or the log has lost records that others had committed.
         let last = (log.epochs.entries.last?.epoch ?? LeaderEpoch(0), log.endOffset)
-        if let file = snapshot?.file, (file.epoch, end) > last || end > log.endOffset { try log.truncateFully(startingAt: end) }
+        if let file = snapshot?.file, (file.epoch, end) > last || end > log.endOffset {
+            try log.truncateFully(startingAt: end)
+        }
         try replayLog(log, from: end)
-        if bootstrap.isEmpty, replay.image.level(of: "metadata.version") == 0 { bootstrap = try formerBootstrap() }
-        let id = snapshot.flatMap { $0.file.end == .zero ? nil : OffsetAndEpoch(end: $0.file.end, epoch: $0.file.epoch) }
+        if bootstrap.isEmpty, replay.image.level(of: "metadata.version") == 0 { bootstrap = try legacyBootstrap() }
+        let id = snapshot.flatMap {
+            $0.file.end == .zero ? nil : OffsetAndEpoch(end: $0.file.end, epoch: $0.file.epoch)
+        }
         // After a crash the records may be in the page cache only.
-        if !folder.isClean { try log.syncRecordsAtLeast() }
+        if !directory.isClean { try log.syncRecordsAtLeast() }
         let quorum = Quorum(
-            local: ReplicaKey(id: identity.nodeId, directory: identity.directoryId), voters: replay.voters, state: state,
+            local: ReplicaKey(id: identity.nodeId, directory: identity.directoryId), voters: replay.voters,
+            state: state,
             log: LogOutline(
                 start: log.startOffset, end: log.endOffset, epochs: log.epochs.entries.map { ($0.epoch, $0.start) },
                 snapshot: id), settings: QuorumSettings(node), seed: seed)
         return LoadedMetadata(
-            store: store, loader: MetadataLoader(folder: folder, identity: identity, node: node, logger: logger), log: log,
+            store: store, loader: MetadataLoader(directory: directory, identity: identity, node: node, logger: logger),
+            log: log,
             controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum, bootstrap: bootstrap,
             bytesAfterSnapshot: replayedBytes)
     }
@@ -91,8 +98,8 @@ package struct MetadataLoader: Sendable {
 
     /// Returns the records in the bootstrap file of Kafka's earlier releases. Without that file a cluster begins at the
     /// metadata.version of this release, as in Kafka.
-    private mutating func formerBootstrap() throws(StorageError) -> [VersionedRecord] {
-        let formatted = try replay.applySnapshot(store.formerBootstrap(in: folder.path), endingAt: .zero)
+    private mutating func legacyBootstrap() throws(StorageError) -> [VersionedRecord] {
+        let formatted = try replay.applySnapshot(store.legacyBootstrap(in: directory.path), endingAt: .zero)
         guard formatted.isEmpty else { return formatted }
         return SupportedFeatures.bootstrapRecords.filter { entry in
             if case .featureLevel(let record) = entry.record { record.name == "metadata.version" } else { false }
@@ -107,20 +114,21 @@ package struct MetadataLoader: Sendable {
         return try replay.applySnapshot(snapshot.batches, endingAt: snapshot.file.end)
     }
 
-    /// Returns the newest complete snapshot that the log continues. An incomplete one is skipped for an older one, since the
-    /// log has the records between them.
+    /// Returns the newest complete snapshot that the log continues. An incomplete one is skipped for an older one,
+    /// since the log has the records between them.
     private func newestSnapshot(
         reaching start: Offset
     ) throws(StorageError) -> (file: MetadataStore.SnapshotFile, batches: [RecordBatch])? {
         try store.removeSnapshots(below: start)
-        try store.removePieces()
+        try store.removePartialSnapshots()
         var failure: StorageError?
         for file in try store.snapshots().reversed() {
             do throws(StorageError) {
                 return (file, try store.batches(of: file))
             } catch {
                 logger.error(
-                    "metadata", "skipped a damaged metadata snapshot; an older one and the log replace it", [("reason", "\(error)")]
+                    "metadata", message: "skipped a damaged metadata snapshot; an older one and the log replace it",
+                    fields: [("reason", "\(error)")]
                 )
                 failure = failure ?? error
             }
@@ -134,36 +142,37 @@ package struct MetadataLoader: Sendable {
         return nil
     }
 
-    /// Verifies and opens the log. Everything below `snapshot` was committed, and so it was durable on this node if there is no
-    /// other voter.
+    /// Verifies and opens the log. Everything below `snapshot` was committed, and so it was durable on this node if
+    /// there is no other voter.
     private func openLog(
-        start: Offset?, snapshot: Offset, epochMax: LeaderEpoch
+        start: Offset?, snapshot: Offset, maxEpoch: LeaderEpoch
     ) throws(StorageError) -> PartitionLog {
-        let checkpointed = try folder.readRecoveryPoint(of: MetadataStore.partition) ?? .zero
+        let checkpointed = try directory.readRecoveryPoint(of: MetadataStore.partition) ?? .zero
         let recoveryPoint = replay.voters.latest.voters.count > 1 ? checkpointed : max(checkpointed, snapshot)
         if start == nil, checkpointed > snapshot {
             throw .malformed(
-                path: store.directory, reason: "the log is missing, although it was durable below offset \(checkpointed)")
+                path: store.directory,
+                reason: "the log is missing, although it was durable below offset \(checkpointed)")
         }
         let verification = try LogVerification(
-            directory: store.directory, fileSystem: folder.fileSystem, recoveryPoint: recoveryPoint,
-            isClean: folder.isClean, epochMax: epochMax)
+            directory: store.directory, fileSystem: directory.fileSystem, recoveryPoint: recoveryPoint,
+            isClean: directory.isClean, maxEpoch: maxEpoch)
         if let cut = try verification.run() {
             logger.warning(
-                "metadata", "truncated the metadata log: its end was not durable before the last stop",
-                [
+                "metadata", message: "truncated the metadata log: its end was not durable before the last stop",
+                fields: [
                     ("file", cut.path), ("position", "\(cut.position)"), ("bytes", "\(cut.byteCount)"),
                     ("offset", "\(cut.offset)"), ("reason", "\(cut.cause)"),
                 ])
         }
         var settings = LogConfiguration()
         settings.segmentBytes =
-            node["internal.metadata.log.segment.bytes"].flatMap(wholeNumber)
+            node["internal.metadata.log.segment.bytes"].flatMap(parseInteger)
             ?? node.int("metadata.log.segment.bytes")
         settings.segmentAge = .milliseconds(node.int("metadata.log.segment.ms"))
         var loader = LogLoader(
-            partition: MetadataStore.partition, directory: store.directory, fileSystem: folder.fileSystem,
-            configuration: settings, isClean: folder.isClean, recoveryPoint: recoveryPoint)
+            partition: MetadataStore.partition, directory: store.directory, fileSystem: directory.fileSystem,
+            configuration: settings, isClean: directory.isClean, recoveryPoint: recoveryPoint)
         return try loader.load(startOffset: start == nil ? snapshot : .zero)
     }
 

@@ -1,5 +1,5 @@
-// Applies batches of the metadata log and its snapshots to the image, the voters and the level of kraft.version. Used at the
-// start, after a truncation, and by `MetadataInspection`.
+// Applies batches of the metadata log and its snapshots to the image, the voters and the level of kraft.version. Used
+// at the start, after a truncation, and by `MetadataInspection`.
 
 import Basics
 import Bytes
@@ -35,9 +35,12 @@ struct MetadataReplay: Sendable {
         }
     }
 
-    /// Applies a snapshot of everything below `end`; its records have offsets of their own. The records of the checkpoint from
-    /// formatting, which ends at zero, are returned and not applied: the first leader writes them to the log.
-    mutating func applySnapshot(_ snapshot: [RecordBatch], endingAt end: Offset) throws(StorageError) -> [VersionedRecord] {
+    /// Applies a snapshot of everything below `end`; its records have offsets of their own. The records of the
+    /// checkpoint from formatting, which ends at zero, are returned and not applied: the first leader writes them to
+    /// the log.
+    mutating func applySnapshot(_ snapshot: [RecordBatch], endingAt end: Offset) throws(StorageError)
+        -> [VersionedRecord]
+    {
         var formatted: [VersionedRecord] = []
         for batch in snapshot {
             for (_, record) in try decode(batch) {
@@ -45,7 +48,8 @@ struct MetadataReplay: Sendable {
                     try control(record, at: nil)
                 } else if let value = record.value, end == .zero {
                     formatted.append(
-                        VersionedRecord(try metadata(value), MetadataRecord.version(of: ByteSlice(value)) ?? 0))
+                        VersionedRecord(try metadata(value), version: MetadataRecord.version(of: ByteSlice(value)) ?? 0)
+                    )
                 } else if let value = record.value {
                     image.replay(try metadata(value), at: .none)
                 }
@@ -88,5 +92,7 @@ struct MetadataReplay: Sendable {
         }
     }
 
-    private func malformed(_ error: DecodeError) -> StorageError { .malformed(path: directory, reason: error.description) }
+    private func malformed(_ error: DecodeError) -> StorageError {
+        .malformed(path: directory, reason: error.description)
+    }
 }

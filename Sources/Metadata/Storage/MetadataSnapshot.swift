@@ -1,12 +1,12 @@
-// Snapshots of the metadata log (KIP-630). The name of a file has the end offset of the snapshot and the epoch of the last record
-// below it. A file has these batches:
+// Snapshots of the metadata log (KIP-630). The name of a file has the end offset of the snapshot and the epoch of the
+// last record below it. A file has these batches:
 //
 //     control batch    snapshot header with the timestamp of the last record below the end; kraft.version; voters
 //     batches          the image as records, whose offsets begin at 0
 //     control batch    snapshot footer, without which the file is incomplete
 //
-// A snapshot is written under another name, synced and renamed, and its directory is synced. Only then may the log below its end be
-// deleted, oldest segments first.
+// A snapshot is written under another name, synced and renamed, and its directory is synced. Only then may the log
+// below its end be deleted, oldest segments first.
 
 import Basics
 import Bytes
@@ -28,7 +28,7 @@ struct MetadataSnapshot: Sendable {
     var timestamp: Timestamp
 
     /// Bytes of records after which a batch ends.
-    private static let batchBytesMax = 512 << 10
+    private static let maxBatchBytes = 512 << 10
 
     /// Returns the batches of the snapshot file.
     func batches(at time: Timestamp) -> [RecordBatch] {
@@ -54,9 +54,10 @@ struct MetadataSnapshot: Sendable {
             let plain = record.plain
             pending.append(plain)
             bytes += plain.value?.count ?? 0
-            guard bytes >= MetadataSnapshot.batchBytesMax else { continue }
+            guard bytes >= MetadataSnapshot.maxBatchBytes else { continue }
             add(pending, isControl: false)
-            (pending, bytes) = ([], 0)
+            pending = []
+            bytes = 0
         }
         if !pending.isEmpty { add(pending, isControl: false) }
         add([ControlType.snapshotFooter.record(SnapshotFooterRecord())], isControl: true)
@@ -75,10 +76,10 @@ extension MetadataStore {
     private static let suffix = ".checkpoint"
 
     static func snapshotName(end: Offset, epoch: LeaderEpoch) -> String {
-        padded(end.rawValue, 20) + "-" + padded(Int64(epoch.rawValue), 10) + suffix
+        padded(end.rawValue, width: 20) + "-" + padded(Int64(epoch.rawValue), width: 10) + suffix
     }
 
-    private static func padded(_ value: Int64, _ width: Int) -> String {
+    private static func padded(_ value: Int64, width: Int) -> String {
         let digits = String(value)
         return String(repeating: "0", count: max(0, width - digits.count)) + digits
     }
@@ -103,10 +104,10 @@ extension MetadataStore {
         try batches(in: directory + "/" + snapshot.name)
     }
 
-    /// Returns the bootstrap records that formatting with Kafka's earlier releases writes beside the log; none if there is no
-    /// such file.
-    func formerBootstrap(in folder: String) throws(StorageError) -> [RecordBatch] {
-        let path = folder + "/bootstrap.checkpoint"
+    /// Returns the bootstrap records that formatting with Kafka's earlier releases writes beside the log; none if there
+    /// is no such file.
+    func legacyBootstrap(in directory: String) throws(StorageError) -> [RecordBatch] {
+        let path = directory + "/bootstrap.checkpoint"
         return try fileSystem.storage.attributes(path) == nil ? [] : batches(in: path)
     }
 
@@ -134,29 +135,32 @@ extension MetadataStore {
         let content = ByteSlice(snapshot.batches(at: time).flatMap(\.bytes.array))
         try CheckpointFile.replace(
             MetadataStore.snapshotName(end: snapshot.end, epoch: snapshot.epoch), in: directory, with: content,
-            fileSystem)
+            fileSystem: fileSystem)
     }
 
-    // MARK: Pieces
+    // MARK: Snapshot transfer
 
-    /// Returns up to `bytesMax` bytes of a snapshot from `position` on, and its size.
-    func readPiece(of id: OffsetAndEpoch, at position: Int, bytesMax: Int) throws(StorageError) -> (bytes: ByteSlice, size: Int) {
+    /// Returns up to `maxBytes` bytes of a snapshot from `position` on, and its size.
+    func readChunk(of id: OffsetAndEpoch, at position: Int, maxBytes: Int) throws(StorageError) -> (
+        bytes: ByteSlice, size: Int
+    ) {
         let path = directory + "/" + MetadataStore.snapshotName(end: id.end, epoch: id.epoch)
         let (file, size) = try fileSystem.storage.openWithSize(path)
         guard position >= 0, position < size else { return (.empty, size) }
-        return (try file.storage.read(at: position, count: min(bytesMax, size - position)), size)
+        return (try file.storage.read(at: position, count: min(maxBytes, size - position)), size)
     }
 
-    /// Writes a piece of a snapshot from another node. The first piece replaces any earlier attempt.
-    func writePiece(_ bytes: ByteSlice, of id: OffsetAndEpoch, at position: Int) throws(StorageError) {
-        let file = try fileSystem.storage.open(partPath(of: id), position == 0 ? .replace : .update)
+    /// Writes a snapshot chunk received from another node. The first chunk replaces any earlier attempt.
+    func writeChunk(_ bytes: ByteSlice, of id: OffsetAndEpoch, at position: Int) throws(StorageError) {
+        let file = try fileSystem.storage.open(partPath(of: id), mode: position == 0 ? .replace : .update)
         try file.storage.write([bytes], at: position)
     }
 
-    /// Checks and syncs a snapshot whose pieces have all arrived, and gives it its name.
-    func finishPieces(of id: OffsetAndEpoch) throws(StorageError) {
-        let (path, name) = (partPath(of: id), MetadataStore.snapshotName(end: id.end, epoch: id.epoch))
-        try fileSystem.storage.open(path, .update).storage.sync()
+    /// Syncs and validates a fully received snapshot, then renames it into place.
+    func finishTransfer(of id: OffsetAndEpoch) throws(StorageError) {
+        let path = partPath(of: id)
+        let name = MetadataStore.snapshotName(end: id.end, epoch: id.epoch)
+        try fileSystem.storage.open(path, mode: .update).storage.sync()
         _ = try batches(of: SnapshotFile(end: id.end, epoch: id.epoch, name: name + ".part"))
         try fileSystem.storage.rename(path, to: directory + "/" + name)
         try fileSystem.storage.syncDirectory(directory)
@@ -174,28 +178,29 @@ extension MetadataStore {
     }
 
     /// Removes incomplete snapshots from an interrupted transfer. Do not call this during a transfer.
-    func removePieces() throws(StorageError) { try remove { $0.hasSuffix(MetadataStore.suffix + ".part") } }
+    func removePartialSnapshots() throws(StorageError) { try remove { $0.hasSuffix(MetadataStore.suffix + ".part") } }
 
-    private func remove(_ isNeedless: (String) -> Bool) throws(StorageError) {
-        for entry in try fileSystem.storage.entries(directory) where isNeedless(entry.name) {
+    private func remove(_ shouldRemove: (String) -> Bool) throws(StorageError) {
+        for entry in try fileSystem.storage.entries(directory) where shouldRemove(entry.name) {
             try fileSystem.storage.remove(directory + "/" + entry.name)
         }
     }
 
-    /// Removes old snapshots and the log below the oldest remaining one, as `retention` allows. A damaged snapshot does not count,
-    /// since a start skips it. It is removed with the log below the next one.
-    func clean(_ log: PartitionLog, _ retention: SnapshotRetention, now: Timestamp) throws(StorageError) {
+    /// Removes old snapshots and the log below the oldest remaining one, as `retention` allows. A damaged snapshot does
+    /// not count, since a start skips it. It is removed with the log below the next one.
+    func clean(_ log: PartitionLog, retention: SnapshotRetention, now: Timestamp) throws(StorageError) {
         var known: [SnapshotDescription] = []
         for snapshot in try snapshots() {
             let path = directory + "/" + snapshot.name
             let size = try fileSystem.storage.attributes(path)?.size ?? 0
             do throws(StorageError) {
-                known.append(SnapshotDescription(end: snapshot.end, byteCount: size, timestamp: try timestamp(of: path)))
+                known.append(
+                    SnapshotDescription(end: snapshot.end, byteCount: size, timestamp: try timestamp(of: path)))
             } catch .corrupt {
                 continue
             }
         }
-        let start = retention.start(known, log.segmentSizes, start: log.startOffset, now: now)
+        let start = retention.start(known, segments: log.segmentSizes, start: log.startOffset, now: now)
         guard start > log.startOffset else { return }
         log.advanceStart(to: start)
         for path in try log.removeBelowStart() { try fileSystem.storage.remove(path) }

@@ -1,5 +1,5 @@
-// The metadata log on disk: the directory `__cluster_metadata-0` with its segments, `quorum-state` and snapshots, and the
-// formatting of an empty one.
+// The metadata log on disk: the directory `__cluster_metadata-0` with its segments, `quorum-state` and snapshots, and
+// the formatting of an empty one.
 //
 //     quorum-state                                        JSON: leader, epoch and vote, which must survive a restart
 //     00000000000000000000-0000000000.checkpoint          written by formatting: kraft.version, voters, feature levels
@@ -24,8 +24,8 @@ package struct MetadataStore: Sendable {
     let directory: String
     let fileSystem: any FileSystem
 
-    package init(folder: String, _ fileSystem: any FileSystem) {
-        directory = folder + "/" + MetadataStore.partition.description
+    package init(logDirectory: String, fileSystem: any FileSystem) {
+        directory = logDirectory + "/" + MetadataStore.partition.description
         self.fileSystem = fileSystem
     }
 
@@ -33,13 +33,15 @@ package struct MetadataStore: Sendable {
 
     func readState() throws(StorageError) -> QuorumState {
         let path = directory + "/" + MetadataStore.stateName
-        guard let text = try CheckpointFile.content(path, fileSystem)?.string else { return QuorumState() }
-        guard let epoch = JsonField.integer("leaderEpoch", in: text), let leader = JsonField.integer("leaderId", in: text)
+        guard let text = try CheckpointFile.content(path, fileSystem: fileSystem)?.string else { return QuorumState() }
+        guard let epoch = JsonField.integer("leaderEpoch", in: text),
+            let leader = JsonField.integer("leaderId", in: text)
         else { throw .malformed(path: path, reason: "has no leader or epoch") }
         guard epoch >= 0, epoch < QuorumState.epochEnd.rawValue else {
             throw .malformed(
                 path: path,
-                reason: "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.epochEnd.rawValue - 1)):"
+                reason:
+                    "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.epochEnd.rawValue - 1)):"
                     + " the file is damaged, or a damaged controller sent the epoch. Restore the file from a backup, or set leaderEpoch"
                     + " to the highest epoch that the controllers' logs name with \"leads the quorum\"")
         }
@@ -54,7 +56,7 @@ package struct MetadataStore: Sendable {
             "{\"leaderId\":\(state.leader),\"leaderEpoch\":\(state.epoch),\"votedId\":\(state.votedFor),"
             + "\"votedDirectoryId\":\"\(state.votedDirectory)\",\"data_version\":1}"
         try CheckpointFile.replace(
-            MetadataStore.stateName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem)
+            MetadataStore.stateName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
     // MARK: Formatting
@@ -76,7 +78,7 @@ package struct MetadataStore: Sendable {
                 timestamp: time), at: time)
         let metadata = "version: 0\ntopic_id: \(Uuid.metadataTopic)"
         try CheckpointFile.replace(
-            "partition.metadata", in: directory, with: ByteSlice(Array(metadata.utf8)), fileSystem)
+            "partition.metadata", in: directory, with: ByteSlice(Array(metadata.utf8)), fileSystem: fileSystem)
         try write(QuorumState())
     }
 }

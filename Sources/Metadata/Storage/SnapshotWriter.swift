@@ -1,7 +1,7 @@
 // Writes snapshots of the metadata when they are due, and removes the log and the snapshots that they replace.
 //
-// Owner: the controller's loop. The pool writes the files, one snapshot at a time. A failed snapshot is logged and has no other
-// effect, since the log is complete without it.
+// Owner: the controller's loop. The pool writes the files, one snapshot at a time. A failed snapshot is logged and has
+// no other effect, since the log is complete without it.
 
 import Basics
 import ClusterImage
@@ -47,11 +47,11 @@ package final class SnapshotWriter {
         self.logger = logger
         let interval = node.int("metadata.log.max.snapshot.interval.ms")
         schedule = SnapshotSchedule(
-            bytesMax: node.int("metadata.log.max.record.bytes.between.snapshots"),
-            intervalMax: interval > 0 ? .milliseconds(interval) : nil, bytes: loaded.bytesAfterSnapshot, now: loop.now)
+            maxBytes: node.int("metadata.log.max.record.bytes.between.snapshots"),
+            maxInterval: interval > 0 ? .milliseconds(interval) : nil, bytes: loaded.bytesAfterSnapshot, now: loop.now)
         let bytes = node.int("metadata.max.retention.bytes")
         let age = node.int("metadata.max.retention.ms")
-        retention = SnapshotRetention(bytesMax: bytes < 0 ? nil : bytes, ageMax: age < 0 ? nil : .milliseconds(age))
+        retention = SnapshotRetention(maxBytes: bytes < 0 ? nil : bytes, maxAge: age < 0 ? nil : .milliseconds(age))
     }
 
     func appended(_ byteCount: Int) { schedule.appended(byteCount) }
@@ -79,7 +79,10 @@ package final class SnapshotWriter {
         schedule.began(at: loop.now)
         isWriting = true
         self.newest = nil
-        let (store, log, retention, clock) = (store, log, retention, environment.clock)
+        let store = store
+        let log = log
+        let retention = retention
+        let clock = environment.clock
         let writer = Confined(self, to: loop)
         environment.pool.run {
             let failure: StorageError?
@@ -87,16 +90,18 @@ package final class SnapshotWriter {
             do throws(StorageError) {
                 try store.write(
                     MetadataSnapshot(
-                        end: newest.image.endOffset, epoch: newest.epoch, voters: newest.voters, records: newest.image.records,
+                        end: newest.image.endOffset, epoch: newest.epoch, voters: newest.voters,
+                        records: newest.image.records,
                         timestamp: newest.timestamp), at: clock.wallClock)
-                try store.clean(log, retention, now: clock.wallClock)
+                try store.clean(log, retention: retention, now: clock.wallClock)
                 first = try store.snapshots().first { $0.end == log.startOffset }
                 failure = nil
             } catch {
                 failure = error
             }
-            let (id, startEpoch) = (OffsetAndEpoch(end: newest.image.endOffset, epoch: newest.epoch), first?.epoch)
-            writer.confinement.post { writer.value.written(id, startEpoch, failure) }
+            let id = OffsetAndEpoch(end: newest.image.endOffset, epoch: newest.epoch)
+            let startEpoch = first?.epoch
+            writer.confinement.post { writer.value.written(id, startEpoch: startEpoch, failure: failure) }
         }
     }
 
@@ -109,15 +114,15 @@ package final class SnapshotWriter {
         }
     }
 
-    private func written(_ id: OffsetAndEpoch, _ startEpoch: LeaderEpoch?, _ failure: StorageError?) {
+    private func written(_ id: OffsetAndEpoch, startEpoch: LeaderEpoch?, failure: StorageError?) {
         isWriting = false
         if let failure {
             logger.error(
-                "metadata", "cannot write a metadata snapshot; the log grows until one succeeds",
-                [("end", "\(id.end)"), ("reason", "\(failure)")])
+                "metadata", message: "cannot write a metadata snapshot; the log grows until one succeeds",
+                fields: [("end", "\(id.end)"), ("reason", "\(failure)")])
         } else {
             lastEnd = max(lastEnd, id.end)
-            logger.info("metadata", "wrote a metadata snapshot", [("end", "\(id.end)")])
+            logger.info("metadata", message: "wrote a metadata snapshot", fields: [("end", "\(id.end)")])
             onWritten?(id, startEpoch == nil ? .zero : log.startOffset, startEpoch ?? id.epoch)
         }
         writeIfDue()

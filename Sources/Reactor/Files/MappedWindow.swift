@@ -1,11 +1,11 @@
 // A read-only mapping of the first bytes of a file.
 //
-// Every access copies bytes by `martlet_copy_mapped`, which turns a SIGBUS into an error: the disk has failed, or the file has
-// become shorter. The mapping ends with the last reference, also after the file was closed.
+// Every access copies bytes by `martlet_copy_mapped`, which turns a SIGBUS into an error: the disk has failed, or the
+// file has become shorter. The mapping ends with the last reference, also after the file was closed.
 //
-// A page fault also maps the pages around it (64 KiB). These would count as resident memory of the process, up to the size of the
-// log, though they belong to the page cache. So a window releases its pages after a number of such groups. A window that is not
-// larger than these keeps them.
+// A page fault also maps the pages around it (64 KiB). These would count as resident memory of the process, up to the
+// size of the log, though they belong to the page cache. So a window releases its pages after a number of such groups.
+// A window that is not larger than these keeps them.
 
 package import Bytes
 import CLinux
@@ -24,7 +24,7 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
     private let lastGroup = Atomic<Int>(-1)
     private let groupsTouched = Atomic<Int>(0)
     /// The number of mapped groups of 64 KiB after which the window releases all of them.
-    private static let groupsMax = 16
+    private static let maxGroups = 16
     /// Installs the handler for SIGBUS, once, before the first mapping of the process.
     private static let catchesFaults = martlet_install_fault_handler() == 0
 
@@ -40,24 +40,25 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
         var mapped: UnsafeMutableRawPointer?
         let result = unsafe martlet_map(descriptor, count, &mapped)
         unsafe base = mapped
-        guard result == 0 else { throw FileError(errno: -result, "mmap", path: path) }
+        guard result == 0 else { throw FileError(errno: -result, operation: "mmap", path: path) }
     }
 
     deinit { if let base = unsafe base { unsafe martlet_unmap(base, count) } }
 
-    // Safety: `target` has room for `length` bytes, and the range was checked by the caller.
-    private func copyOut(_ position: Int, _ length: Int, _ target: UnsafeMutableRawPointer?) throws(FileError) {
+    // Safety: `target` can hold `length` bytes, and the caller has checked the range.
+    private func copyOut(_ position: Int, length: Int, target: UnsafeMutableRawPointer?) throws(FileError) {
         guard length > 0, let base = unsafe base, let target = unsafe target else { return }
         let result = unsafe martlet_copy_mapped(target, base + position, length)
-        guard result == 0 else { throw FileError(.inputOutput, "read mapping", path: path, errno: -result) }
+        guard result == 0 else { throw FileError(.inputOutput, operation: "read mapping", path: path, errno: -result) }
         release(after: position >> 16)
     }
 
-    /// Counts mapped groups. Another thread may change the count at the same time, which only changes when the pages are released.
+    /// Counts mapped groups. Another thread may change the count at the same time, which only changes when the pages
+    /// are released.
     private func release(after group: Int) {
-        guard count > MappedWindow.groupsMax << 16 else { return }
+        guard count > MappedWindow.maxGroups << 16 else { return }
         guard lastGroup.exchange(group, ordering: .relaxed) != group else { return }
-        guard groupsTouched.add(1, ordering: .relaxed).newValue >= MappedWindow.groupsMax else { return }
+        guard groupsTouched.add(1, ordering: .relaxed).newValue >= MappedWindow.maxGroups else { return }
         groupsTouched.store(0, ordering: .relaxed)
         // Safety: the whole mapping; pages that are given back are read from the file again.
         if let base = unsafe base { unsafe martlet_give_back(base, count) }
@@ -67,7 +68,7 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
         precondition(position >= 0 && count >= 0 && count <= self.count - position, "a range inside the window")
         // Safety: the range was checked just above, the block checks its own.
         try unsafe memory.withMutableBytes(in: 0..<count) { target throws(FileError) in
-            try unsafe copyOut(position, count, target.baseAddress)
+            try unsafe copyOut(position, length: count, target: target.baseAddress)
         }
     }
 
@@ -79,14 +80,14 @@ package final class MappedWindow: ReadWindow, @unchecked Sendable {
         var value: Value = 0
         // Safety: the variable has `size` bytes, and any bits are a value of an integer type.
         try unsafe withUnsafeMutableBytes(of: &value) { target throws(FileError) in
-            try unsafe copyOut(position, size, target.baseAddress)
+            try unsafe copyOut(position, length: size, target: target.baseAddress)
         }
         return Value(bigEndian: value)
     }
 
     package func isResident(_ range: Range<Int>) -> Bool {
         guard range.lowerBound >= 0, range.upperBound <= count else { return false }
-        // Safety: the range lies inside the mapping, whose pages are asked about and not touched.
+        // Safety: the range is inside the mapping, and its pages are queried but not accessed.
         guard !range.isEmpty, let base = unsafe base else { return range.isEmpty }
         return unsafe martlet_mapped_is_resident(base, range.lowerBound, range.count) == 1
     }

@@ -1,7 +1,7 @@
 // An open file: positioned reads and gathered writes, which continue after short and interrupted calls.
 //
-// Any thread may call. The descriptor is closed with the last reference, so that no call finds it closed. A failed sync is reported
-// to the caller and not repeated.
+// Any thread may call. The descriptor is closed with the last reference, so that no call finds it closed. A failed sync
+// is reported to the caller and not repeated.
 
 package import Bytes
 import CLinux
@@ -10,8 +10,8 @@ import Glibc
 
 /// A file of the real file system.
 package final class RealFile: File {
-    /// The greatest number of pieces in one pwritev (IOV_MAX).
-    static let piecesMax = 1024
+    /// The maximum number of buffers per pwritev call (IOV_MAX).
+    static let maxIovecs = 1024
 
     package let path: String
     let descriptor: Descriptor
@@ -23,15 +23,15 @@ package final class RealFile: File {
         self.calls = calls
     }
 
-    private func error(_ result: Int, _ operation: String) -> FileError {
-        FileError(errno: Int32(clamping: -result), operation, path: path)
+    private func error(_ result: Int, operation: String) -> FileError {
+        FileError(errno: Int32(clamping: -result), operation: operation, path: path)
     }
 
     package func size() throws(FileError) -> Int {
         var found = martlet_attributes()
         // Safety: the structure is filled by the call and not kept.
         let result = unsafe martlet_attributes_of_open(descriptor.raw, &found)
-        guard result == 0 else { throw error(Int(result), "fstat") }
+        guard result == 0 else { throw error(Int(result), operation: "fstat") }
         return Int(found.size)
     }
 
@@ -46,7 +46,7 @@ package final class RealFile: File {
                 unsafe calls.read(descriptor.raw, at: position + done, into: $0)
             }
             if result == 0 { break }
-            if result > 0 { done += result } else if result != -Int(EINTR) { throw error(result, "pread") }
+            if result > 0 { done += result } else if result != -Int(EINTR) { throw error(result, operation: "pread") }
         }
         return ByteSlice(memory, offset: 0, count: done)
     }
@@ -62,9 +62,9 @@ package final class RealFile: File {
                 skipped = 0
                 continue
             }
-            let result = writeOnce(rest, skipped, at: position)
+            let result = writeOnce(rest, skipped: skipped, at: position)
             if result == -Int(EINTR) { continue }
-            guard result > 0 else { throw error(result == 0 ? -Int(EIO) : result, "pwritev") }
+            guard result > 0 else { throw error(result == 0 ? -Int(EIO) : result, operation: "pwritev") }
             position += result
             skipped += result
             while let head = rest.first, skipped >= head.count {
@@ -78,25 +78,27 @@ package final class RealFile: File {
         precondition(position >= 0, "a position in a file")
         guard !slice.isEmpty else { return }
         // Safety: the slice keeps its block alive during the call.
-        let result = unsafe withUnsafePointer(to: slice.gathered) {
-            unsafe calls.write(descriptor.raw, at: position, UnsafeBufferPointer(start: $0, count: 1))
+        let result = unsafe withUnsafePointer(to: slice.ioVector) {
+            unsafe calls.write(descriptor.raw, at: position, chunks: UnsafeBufferPointer(start: $0, count: 1))
         }
-        guard result > 0 || result == -Int(EINTR) else { throw error(result == 0 ? -Int(EIO) : result, "pwritev") }
+        guard result > 0 || result == -Int(EINTR) else {
+            throw error(result == 0 ? -Int(EIO) : result, operation: "pwritev")
+        }
         if result < slice.count { try write([slice.dropFirst(max(0, result))], at: position + max(0, result)) }
     }
 
     /// Writes `slices` without their first `skipped` bytes, with one system call.
-    private func writeOnce(_ slices: ArraySlice<ByteSlice>, _ skipped: Int, at position: Int) -> Int {
-        let count = min(slices.count, RealFile.piecesMax)
+    private func writeOnce(_ slices: ArraySlice<ByteSlice>, skipped: Int, at position: Int) -> Int {
+        let count = min(slices.count, RealFile.maxIovecs)
         // Safety: the slices keep their blocks alive during the call; `count` entries are set.
-        return unsafe withUnsafeTemporaryAllocation(of: martlet_piece.self, capacity: count) { pieces in
+        return unsafe withUnsafeTemporaryAllocation(of: martlet_piece.self, capacity: count) { chunks in
             var index = 0
             for slice in slices.prefix(count) {
                 let rest = index == 0 ? slice.dropFirst(skipped) : slice
-                unsafe pieces[index] = unsafe rest.gathered
+                unsafe chunks[index] = unsafe rest.ioVector
                 index += 1
             }
-            return unsafe calls.write(descriptor.raw, at: position, UnsafeBufferPointer(pieces))
+            return unsafe calls.write(descriptor.raw, at: position, chunks: UnsafeBufferPointer(chunks))
         }
     }
 
@@ -104,14 +106,14 @@ package final class RealFile: File {
         var result = calls.sync(descriptor.raw)
         // An interrupted call says nothing about the data. Any other error is final.
         while result == -EINTR { result = calls.sync(descriptor.raw) }
-        guard result == 0 else { throw FileError(.notSynced, "fdatasync", path: path, errno: -result) }
+        guard result == 0 else { throw FileError(.notSynced, operation: "fdatasync", path: path, errno: -result) }
     }
 
     package func truncate(to size: Int) throws(FileError) {
         precondition(size >= 0, "a size of a file")
         var result = calls.truncate(descriptor.raw, to: size)
         while result == -EINTR { result = calls.truncate(descriptor.raw, to: size) }
-        guard result == 0 else { throw error(Int(result), "ftruncate") }
+        guard result == 0 else { throw error(Int(result), operation: "ftruncate") }
     }
 
     package func allocate(_ range: Range<Int>) -> Bool {
@@ -127,14 +129,14 @@ package final class RealFile: File {
     }
 
     package func isCached(_ range: Range<Int>) -> Bool? {
-        let answer = martlet_is_cached(descriptor.raw, Int64(range.lowerBound), Int64(range.count))
-        return answer < 0 ? nil : answer == 1
+        let result = martlet_is_cached(descriptor.raw, Int64(range.lowerBound), Int64(range.count))
+        return result < 0 ? nil : result == 1
     }
 }
 
 extension FileError {
     /// The error of a failed system call.
-    init(errno number: Int32, _ operation: String, path: String) {
+    init(errno number: Int32, operation: String, path: String) {
         precondition(number != EBADF && number != EFAULT, "\(operation) on an open file with memory of ours")
         let kind: Kind =
             switch number {
@@ -148,6 +150,6 @@ extension FileError {
             case ENOTEMPTY: .notEmpty
             default: .other
             }
-        self.init(kind, operation, path: path, errno: number)
+        self.init(kind, operation: operation, path: path, errno: number)
     }
 }

@@ -13,17 +13,17 @@ package struct RealFileSystem: FileSystem {
 
     // Safety of all calls with a path: the text lives during the call, and the kernel keeps no pointer.
 
-    private func check(_ result: Int32, _ operation: String, _ path: String) throws(FileError) {
-        if result < 0 { throw FileError(errno: -result, operation, path: path) }
+    private func check(_ result: Int32, operation: String, path: String) throws(FileError) {
+        if result < 0 { throw FileError(errno: -result, operation: operation, path: path) }
     }
 
-    private func openDescriptor(_ path: String, _ mode: martlet_open_mode) throws(FileError) -> Descriptor {
+    private func openDescriptor(_ path: String, mode: martlet_open_mode) throws(FileError) -> Descriptor {
         let number = unsafe martlet_open(path, mode)
-        try check(number, "open", path)
+        try check(number, operation: "open", path: path)
         return Descriptor(number)
     }
 
-    package func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
+    package func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
         let system =
             switch mode {
             case .read: MARTLET_READ
@@ -31,7 +31,7 @@ package struct RealFileSystem: FileSystem {
             case .create: MARTLET_CREATE
             case .replace: MARTLET_REPLACE
             }
-        return RealFile(try openDescriptor(path, system), path: path, calls: calls)
+        return RealFile(try openDescriptor(path, mode: system), path: path, calls: calls)
     }
 
     package var openFiles: OpenFiles? {
@@ -45,7 +45,7 @@ package struct RealFileSystem: FileSystem {
 
     /// The boot id of the kernel.
     private static let bootId: String? = {
-        let file = try? RealFileSystem().open("/proc/sys/kernel/random/boot_id", .read)
+        let file = try? RealFileSystem().open("/proc/sys/kernel/random/boot_id", mode: .read)
         guard let text = try? file?.read(at: 0, count: 36), text.count == 36 else { return nil }
         return text.string
     }()
@@ -54,23 +54,23 @@ package struct RealFileSystem: FileSystem {
         let result = unsafe martlet_make_directory(path)
         if result == -EEXIST, try attributes(path)?.isDirectory == true { return }
         guard result == -ENOENT, let slash = path.lastIndex(of: "/"), slash != path.startIndex else {
-            return try check(result, "mkdir", path)
+            return try check(result, operation: "mkdir", path: path)
         }
         try createDirectory(String(path[..<slash]))
         let second = unsafe martlet_make_directory(path)
-        if second != -EEXIST { try check(second, "mkdir", path) }
+        if second != -EEXIST { try check(second, operation: "mkdir", path: path) }
     }
 
     package func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
-        var folder: OpaquePointer?
-        try check(unsafe martlet_folder_open(path, &folder), "opendir", path)
-        defer { unsafe martlet_folder_close(folder) }
+        var directory: OpaquePointer?
+        try check(unsafe martlet_folder_open(path, &directory), operation: "opendir", path: path)
+        defer { unsafe martlet_folder_close(directory) }
         var found: [DirectoryEntry] = []
         while true {
             var name: UnsafePointer<CChar>?
             var isDirectory: Int32 = 0
-            let result = unsafe martlet_folder_next(folder, &name, &isDirectory)
-            try check(result, "readdir", path)
+            let result = unsafe martlet_folder_next(directory, &name, &isDirectory)
+            try check(result, operation: "readdir", path: path)
             guard result == 1, let text = unsafe name else { break }
             found.append(DirectoryEntry(name: unsafe String(cString: text), isDirectory: isDirectory != 0))
         }
@@ -82,52 +82,52 @@ package struct RealFileSystem: FileSystem {
         var found = martlet_attributes()
         let result = unsafe martlet_attributes_of(path, &found)
         if result == -ENOENT || result == -ENOTDIR { return nil }
-        try check(result, "stat", path)
+        try check(result, operation: "stat", path: path)
         return FileAttributes(
             size: Int(found.size), isDirectory: found.is_directory != 0, modified: found.modified_ms,
             identity: FileIdentity(device: found.device, inode: found.inode))
     }
 
     package func rename(_ source: String, to target: String) throws(FileError) {
-        try check(unsafe martlet_rename(source, target), "rename", source)
+        try check(unsafe martlet_rename(source, target), operation: "rename", path: source)
     }
 
     package func remove(_ path: String) throws(FileError) {
-        try check(unsafe martlet_remove(path), "unlink", path)
+        try check(unsafe martlet_remove(path), operation: "unlink", path: path)
     }
 
     package func syncDirectory(_ path: String) throws(FileError) {
-        let folder = try openDescriptor(path, MARTLET_FOLDER)
-        var result = calls.syncFolder(folder.raw)
-        while result == -EINTR { result = calls.syncFolder(folder.raw) }
-        if result < 0 { throw FileError(.notSynced, "fsync", path: path, errno: -result) }
+        let directory = try openDescriptor(path, mode: MARTLET_FOLDER)
+        var result = calls.syncDirectory(directory.raw)
+        while result == -EINTR { result = calls.syncDirectory(directory.raw) }
+        if result < 0 { throw FileError(.notSynced, operation: "fsync", path: path, errno: -result) }
     }
 
     package func disk(_ path: String) throws(FileError) -> (any Disk)? {
         guard martlet_sync_disk_reports() != 0 else { return nil }
-        return RealDisk(folder: try openDescriptor(path, MARTLET_FOLDER), path: path, calls: calls)
+        return RealDisk(directory: try openDescriptor(path, mode: MARTLET_FOLDER), path: path, calls: calls)
     }
 
     package func lock(_ path: String) throws(FileError) -> any FileLock {
-        let file = try openDescriptor(path, MARTLET_CREATE)
+        let file = try openDescriptor(path, mode: MARTLET_CREATE)
         let result = martlet_lock(file.raw)
         if result == -EAGAIN || result == -EACCES {
-            throw FileError(.locked, "fcntl", path: path, errno: -result)
+            throw FileError(.locked, operation: "fcntl", path: path, errno: -result)
         }
-        try check(result, "fcntl", path)
+        try check(result, operation: "fcntl", path: path)
         return HeldLock(file)
     }
 
     package func space(_ path: String) throws(FileError) -> (total: Int, free: Int) {
         var total: Int64 = 0
         var free: Int64 = 0
-        try check(unsafe martlet_space(path, &total, &free), "statvfs", path)
+        try check(unsafe martlet_space(path, &total, &free), operation: "statvfs", path: path)
         return (Int(total), Int(free))
     }
 }
 
-/// The open lock file. To close it would not release the lock while a child process, between its start and its program, has a copy of the
-/// descriptor.
+/// Holds a file lock and unlocks it explicitly. Closing the file is not enough while a child process between fork and
+/// exec has a copy of the descriptor.
 private final class HeldLock: FileLock {
     private let file: Descriptor
 
@@ -138,18 +138,18 @@ private final class HeldLock: FileLock {
 
 /// The disk of a directory. It stays open, since the kernel reports a failed write once to each open descriptor.
 private final class RealDisk: Disk {
-    private let folder: Descriptor
+    private let directory: Descriptor
     private let path: String
     private let calls: any SystemCalls
 
-    init(folder: Descriptor, path: String, calls: any SystemCalls) {
-        self.folder = folder
+    init(directory: Descriptor, path: String, calls: any SystemCalls) {
+        self.directory = directory
         self.path = path
         self.calls = calls
     }
 
     func sync() throws(FileError) {
-        let result = calls.syncDisk(folder.raw)
-        if result < 0 { throw FileError(.notSynced, "syncfs", path: path, errno: -result) }
+        let result = calls.syncDisk(directory.raw)
+        if result < 0 { throw FileError(.notSynced, operation: "syncfs", path: path, errno: -result) }
     }
 }

@@ -1,12 +1,12 @@
-// A connection attempt: it tries the addresses of a name one after the other, each for its share of the time, until one accepts.
-// Used only on the loop's thread.
+// A connection attempt: it tries the addresses of a name one after the other, each for its share of the time, until one
+// accepts. Used only on the loop's thread.
 
 import Basics
 import CLinux
 import Environment
 import Synchronization
 
-final class Connecting: EventSource {
+final class SocketConnector: EventSource {
     private let loop: RealLoop
     private let deadline: Instant
     private var completion: ((Result<any Transport, NetworkError>) -> Void)?
@@ -15,9 +15,9 @@ final class Connecting: EventSource {
     private var socket: Int32 = -1
     private var watch: Watch?
     private var timer: TimerToken?
-    private var failure = NetworkError(.unknownHost, "connect")
+    private var failure = NetworkError(.unknownHost, operation: "connect")
 
-    init(_ loop: RealLoop, deadline: Instant, _ completion: @escaping (Result<any Transport, NetworkError>) -> Void) {
+    init(_ loop: RealLoop, deadline: Instant, completion: @escaping (Result<any Transport, NetworkError>) -> Void) {
         self.loop = loop
         self.deadline = deadline
         self.completion = completion
@@ -41,8 +41,8 @@ final class Connecting: EventSource {
     }
 
     private func timeOut() {
-        failure = NetworkError(.timedOut, "connect")
-        drop()
+        failure = NetworkError(.timedOut, operation: "connect")
+        closeSocket()
         if loop.now >= deadline { finish(.failure(failure)) } else { tryNext() }
     }
 
@@ -52,15 +52,15 @@ final class Connecting: EventSource {
             next += 1
             let number = unsafe withUnsafePointer(to: candidate.system) { unsafe martlet_connect($0) }
             guard number >= 0 else {
-                failure = NetworkError(errno: -number, "connect")
+                failure = NetworkError(errno: -number, operation: "connect")
                 continue
             }
             socket = number
             do throws(NetworkError) {
-                watch = try loop.watch(number, for: .writing, self)
+                watch = try loop.watch(number, for: .writing, source: self)
             } catch {
                 failure = error
-                drop()
+                closeSocket()
                 continue
             }
             let left = (deadline - loop.now).wholeNanoseconds
@@ -72,11 +72,11 @@ final class Connecting: EventSource {
     func ready(_ readiness: Readiness) {
         let error = martlet_socket_error(socket)
         guard error == 0 else {
-            failure = NetworkError(errno: -error, "connect")
-            drop()
+            failure = NetworkError(errno: -error, operation: "connect")
+            closeSocket()
             return tryNext()
         }
-        if let watch { loop.forget(watch) }
+        if let watch { loop.unwatch(watch) }
         watch = nil
         let connected = socket
         socket = -1
@@ -84,14 +84,14 @@ final class Connecting: EventSource {
         finish(.success(SocketTransport(loop, socket: connected, peer: candidates[next - 1], isOutgoing: true)))
     }
 
-    func loopEnds() {
-        drop()
-        finish(.failure(NetworkError(.other, "connect")))
+    func loopDidStop() {
+        closeSocket()
+        finish(.failure(NetworkError(.other, operation: "connect")))
     }
 
-    private func drop() {
+    private func closeSocket() {
         guard socket >= 0 else { return }
-        if let watch { loop.forget(watch) }
+        if let watch { loop.unwatch(watch) }
         watch = nil
         _ = martlet_close(socket)
         socket = -1

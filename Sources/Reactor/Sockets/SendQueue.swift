@@ -1,12 +1,12 @@
-// The queued data of a connection, in order. A plain value without system calls.
+// A connection's ordered queue of unsent data. Makes no system calls.
 //
-// Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. An empty queue, and one after
-// `freeSent`, keeps no memory and no file for what was sent.
+// Invariant: `unsentCount` is the size of the chunks from `head` on, minus `headSent`. When empty or after `freeSent`,
+// the queue retains no sent buffers or files.
 
 import Bytes
 
 struct SendQueue {
-    private var pieces: [Outgoing] = []
+    private var chunks: [Outgoing] = []
     /// `0 <= freed <= head <= pieces.count`
     private var freed = 0
     private var head = 0
@@ -18,36 +18,36 @@ struct SendQueue {
     mutating func append(_ more: [Outgoing]) {
         let added = more.byteCount
         guard added > 0 else { return }
-        if unsentCount == 0 { pieces = more } else { pieces += more }
+        if unsentCount == 0 { chunks = more } else { chunks += more }
         unsentCount += added
     }
 
-    /// The queued data, if that is one piece in memory; otherwise nil.
-    var only: ByteSlice? {
-        guard pieces.count == 1, headSent == 0, case .bytes(let slice) = pieces[0] else { return nil }
+    /// The queued data, if it is a single in-memory chunk.
+    var singleChunk: ByteSlice? {
+        guard chunks.count == 1, headSent == 0, case .bytes(let slice) = chunks[0] else { return nil }
         return slice
     }
 
     /// The next data to send.
     enum Next {
-        /// The pieces in the scratch list.
+        /// The chunks in the scratch list.
         case gathered
         case file(FileRegion)
         case nothing
     }
 
-    /// Returns the next pieces in memory, which it adds to `scratch`, or the next file region; at most `limit` bytes.
+    /// Selects up to `limit` bytes to send: either in-memory chunks, which are added to `scratch`, or a file region.
     mutating func next(limit: Int, into scratch: GatherScratch) -> Next {
         scratch.clear()
         guard unsentCount > 0, limit > 0 else { return .nothing }
         skipEmpty()
-        if case .file(let region) = pieces[head] {
+        if case .file(let region) = chunks[head] {
             let count = min(region.count - headSent, limit)
             return .file(FileRegion(source: region.source, position: region.position + headSent, count: count))
         }
         var index = head
         var skipped = headSent
-        while index < pieces.count, !scratch.isFull, scratch.byteCount < limit, case .bytes(let slice) = pieces[index] {
+        while index < chunks.count, !scratch.isFull, scratch.byteCount < limit, case .bytes(let slice) = chunks[index] {
             let count = min(slice.count - skipped, limit - scratch.byteCount)
             if count > 0 { scratch.append(slice[skipped..<skipped + count]) }
             skipped = 0
@@ -62,29 +62,32 @@ struct SendQueue {
         unsentCount -= count
         guard unsentCount > 0 else { return removeAll() }
         headSent += count
-        while head < pieces.count, headSent >= pieces[head].count {
-            headSent -= pieces[head].count
+        while head < chunks.count, headSent >= chunks[head].count {
+            headSent -= chunks[head].count
             head += 1
         }
     }
 
-    /// Frees the pieces that were sent, since the rest must wait. Not a part of `advance`: a change copies the list while its sender has it.
+    /// Releases sent chunks while the rest wait. Separate from `advance` because mutating the array copies it while the
+    /// sender still holds a reference.
     mutating func freeSent() {
-        for index in freed..<head { pieces[index] = .bytes(.empty) }
-        if head >= 64, head * 2 > pieces.count {
-            pieces.removeFirst(head)
+        for index in freed..<head { chunks[index] = .bytes(.empty) }
+        if head >= 64, head * 2 > chunks.count {
+            chunks.removeFirst(head)
             head = 0
         }
         freed = head
     }
 
     mutating func removeAll() {
-        pieces = []
-        (freed, head, headSent) = (0, 0, 0)
+        chunks = []
+        freed = 0
+        head = 0
+        headSent = 0
         unsentCount = 0
     }
 
     private mutating func skipEmpty() {
-        while pieces[head].count == 0 { head += 1 }
+        while chunks[head].count == 0 { head += 1 }
     }
 }

@@ -1,8 +1,8 @@
 // A listening socket: it accepts connections on one event loop, in batches, and passes each to the loop with the fewest
 // connections.
 //
-// If descriptors or memory run out, or the system reports another lasting error, the listener stops for `pause`, and new
-// connections wait in the queue of the kernel. So the loop does not retry without end.
+// If descriptors or memory run out, or the system reports another lasting error, the listener stops for
+// `acceptBackoff`, and new connections wait in the queue of the kernel. So the loop does not retry without end.
 
 import Basics
 import CLinux
@@ -14,17 +14,17 @@ import Synchronization
 ///
 /// Proof of `@unchecked Sendable`: `token` and `timer` are touched inside `loop` alone; the rest is constant.
 final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
-    /// The greatest number of connections that are accepted in one turn.
-    static let batch = 64
-    static let pause = Duration.milliseconds(100)
+    /// The maximum number of connections accepted per loop iteration.
+    static let maxAcceptsPerIteration = 64
+    static let acceptBackoff = Duration.milliseconds(100)
 
     let address: SocketAddress
     private let loop: RealLoop
     private let loops: [RealLoop]
     private let descriptor: Descriptor
     private let accept: @Sendable (any Transport) -> Void
-    /// Whether the listener is closed. The lock is held while the descriptor is shut down or closed, so that `close` on another
-    /// thread never uses a number that the kernel has reused.
+    /// Whether the listener is closed. The lock is held while the descriptor is shut down or closed, so that `close` on
+    /// another thread never uses a number that the kernel has reused.
     private let ended = Mutex(false)
     private var watching: Watch?
     private var timer: TimerToken?
@@ -50,7 +50,7 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
             martlet_listen_end(descriptor.raw)
             return true
         }
-        if isFirst { loop.post { self.loopEnds() } }
+        if isFirst { loop.post { self.loopDidStop() } }
     }
 
     private var isClosed: Bool { ended.withLock { $0 } }
@@ -58,16 +58,16 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     private func watch() {
         guard watching == nil, !isClosed else { return }
         do throws(NetworkError) {
-            watching = try loop.watch(descriptor.raw, for: .reading, self)
+            watching = try loop.watch(descriptor.raw, for: .reading, source: self)
         } catch {
             pauseAccepting()
         }
     }
 
-    func loopEnds() {
+    func loopDidStop() {
         if let timer { loop.cancel(timer) }
         timer = nil
-        if let watching { loop.forget(watching) }
+        if let watching { loop.unwatch(watching) }
         watching = nil
         ended.withLock { ended in
             ended = true
@@ -76,17 +76,17 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     }
 
     func ready(_ readiness: Readiness) {
-        for _ in 0..<SocketListener.batch {
+        for _ in 0..<SocketListener.maxAcceptsPerIteration {
             guard !isClosed else { return }
             var peer = PeerAddress()
             let accepted = loop.calls.accept(descriptor.raw, peer: &peer)
             if accepted >= 0 {
-                transfer(Descriptor(accepted), peer)
+                transfer(Descriptor(accepted), peer: peer)
                 continue
             }
             switch -accepted {
             case EAGAIN: return
-            case EINVAL, EBADF: return loopEnds()
+            case EINVAL, EBADF: return loopDidStop()
             // One connection has failed. The next one may be ready.
             case EINTR, ECONNABORTED, EPROTO, EPERM, ENETDOWN, ENETUNREACH, EHOSTDOWN, EHOSTUNREACH: continue
             default: return pauseAccepting()
@@ -95,19 +95,19 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
     }
 
     private func pauseAccepting() {
-        if let watching { loop.forget(watching) }
+        if let watching { loop.unwatch(watching) }
         watching = nil
-        timer = loop.schedule(at: loop.now + SocketListener.pause) {
+        timer = loop.schedule(at: loop.now + SocketListener.acceptBackoff) {
             self.timer = nil
             self.watch()
         }
     }
 
-    private func transfer(_ connection: Descriptor, _ peer: PeerAddress) {
+    private func transfer(_ connection: Descriptor, peer: PeerAddress) {
         let target = leastLoaded()
         target.connectionCount.add(1, ordering: .relaxed)
-        if target === loop { return adopt(connection, peer, on: target) }
-        target.post { self.adopt(connection, peer, on: target) }
+        if target === loop { return adopt(connection, peer: peer, on: target) }
+        target.post { self.adopt(connection, peer: peer, on: target) }
     }
 
     private func leastLoaded() -> RealLoop {
@@ -123,7 +123,7 @@ final class SocketListener: ListeningSocket, EventSource, @unchecked Sendable {
         return best
     }
 
-    private func adopt(_ connection: Descriptor, _ peer: PeerAddress, on target: RealLoop) {
+    private func adopt(_ connection: Descriptor, peer: PeerAddress, on target: RealLoop) {
         accept(SocketTransport(target, socket: connection.release(), peer: peer))
     }
 }

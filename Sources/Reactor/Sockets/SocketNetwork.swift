@@ -30,7 +30,7 @@ package final class SocketNetwork: Network {
         return listener
     }
 
-    package func requireFree(_ address: SocketAddress) throws(NetworkError) {
+    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) {
         try SocketNetwork.openListener(address, backlog: 0).close()
     }
 
@@ -39,7 +39,9 @@ package final class SocketNetwork: Network {
     }
 
     /// Listens at `address` for a library with a loop of its own. The caller owns the descriptor.
-    package static func listeningSocket(at address: SocketAddress) throws(NetworkError) -> (descriptor: Int32, port: UInt16) {
+    package static func listeningSocket(at address: SocketAddress) throws(NetworkError) -> (
+        descriptor: Int32, port: UInt16
+    ) {
         let taken = try openListener(address, backlog: backlog)
         let port = PeerAddress(localEndOf: taken.raw).address.port
         return (taken.release(), port)
@@ -49,13 +51,13 @@ package final class SocketNetwork: Network {
         let candidates = try PeerAddress.resolve(address, listening: true)
         // For all interfaces one IPv6 socket accepts both families, if the system has IPv6.
         let ordered = address.host.isEmpty ? candidates.filter(\.isIPv6) + candidates.filter { !$0.isIPv6 } : candidates
-        var failure = NetworkError(.unknownHost, "listen")
+        var failure = NetworkError(.unknownHost, operation: "listen")
         for candidate in ordered {
             let number = unsafe withUnsafePointer(to: candidate.system) {
                 unsafe martlet_listen($0, backlog, address.isOnlyIPv6 ? 1 : 0)
             }
             if number >= 0 { return Descriptor(number) }
-            failure = NetworkError(errno: -number, "listen")
+            failure = NetworkError(errno: -number, operation: "listen")
         }
         throw failure
     }
@@ -66,7 +68,7 @@ package final class SocketNetwork: Network {
     ) {
         guard let loop = loop as? RealLoop else { preconditionFailure("a loop of another environment") }
         loop.assertInside()
-        let connecting = Connecting(loop, deadline: loop.now + connectTimeout, completion)
+        let connecting = SocketConnector(loop, deadline: loop.now + connectTimeout, completion: completion)
         if let numeric = try? PeerAddress.resolve(address, listening: false, numericOnly: true) {
             loop.runNext { connecting.begin(numeric) }
             return

@@ -1,13 +1,14 @@
-// Durations, counted by size with an error below 2 %, in constant memory.
+// A constant-memory latency histogram with a relative error below 2%.
 
 import Basics
 
-struct LatencyCounts: Sendable {
-    /// Steps between two powers of two.
-    private static let steps = 64
+struct BenchLatencyHistogram: Sendable {
+    /// The number of buckets per power of two.
+    private static let subBucketCount = 64
 
-    /// By microseconds: up to `steps` each has its own count, above that there are `steps` counts to each power of two.
-    private var counts = [Int](repeating: 0, count: 40 * steps)
+    /// Counts by microseconds. Values below `subBucketCount` each have a bucket; above that, each power of two has
+    /// `subBucketCount` buckets.
+    private var counts = [Int](repeating: 0, count: 40 * subBucketCount)
     private(set) var count = 0
     private(set) var longest = Duration.zero
     private var sum = Duration.zero
@@ -16,16 +17,16 @@ struct LatencyCounts: Sendable {
 
     mutating func add(_ duration: Duration) {
         let microseconds = max(0, Int(duration.wholeNanoseconds / 1000))
-        counts[min(LatencyCounts.index(microseconds), counts.count - 1)] += 1
+        counts[min(BenchLatencyHistogram.index(microseconds), counts.count - 1)] += 1
         count += 1
         sum += duration
         longest = max(longest, duration)
     }
 
     private static func index(_ value: Int) -> Int {
-        guard value >= steps else { return value }
-        let power = Int.bitWidth - 1 - value.leadingZeroBitCount - (steps.trailingZeroBitCount)
-        return steps * (power + 1) + (value >> power) - steps
+        guard value >= subBucketCount else { return value }
+        let power = Int.bitWidth - 1 - value.leadingZeroBitCount - (subBucketCount.trailingZeroBitCount)
+        return subBucketCount * (power + 1) + (value >> power) - subBucketCount
     }
 
     /// Returns the duration that the fraction `quantile` of all durations does not exceed.
@@ -34,10 +35,13 @@ struct LatencyCounts: Sendable {
         for (index, number) in counts.enumerated() {
             left -= number
             guard left <= 0 else { continue }
-            guard index >= LatencyCounts.steps else { return min(longest, .microseconds(index)) }
-            let power = index / LatencyCounts.steps - 1
-            // The end of the step.
-            return min(longest, .microseconds((LatencyCounts.steps + index % LatencyCounts.steps + 1) << power))
+            guard index >= BenchLatencyHistogram.subBucketCount else { return min(longest, .microseconds(index)) }
+            let power = index / BenchLatencyHistogram.subBucketCount - 1
+            // The bucket's upper bound.
+            return min(
+                longest,
+                .microseconds(
+                    (BenchLatencyHistogram.subBucketCount + index % BenchLatencyHistogram.subBucketCount + 1) << power))
         }
         return longest
     }

@@ -10,75 +10,82 @@ import Reactor
 final class ProduceBench {
     private struct Progress: Sendable {
         var records: Int
-        var times: LatencyCounts
+        var times: BenchLatencyHistogram
         var error: ClientError?
-        var isOver: Bool
+        var isFinished: Bool
     }
 
     /// Makes and sends the records. Owner: the event loop.
-    private final class Load {
-        /// Number of records that are sent together. Their latency counts from the same moment.
-        private static let chunk = 100
+    private final class LoadGenerator {
+        /// The number of records sent per call. They share one start time for latency.
+        private static let chunkSize = 100
 
         private let producer: Producer
         private let topic: String
         private let count: Int
         private let size: Int
         private let throughput: Int?
-        private let reports: WaitingQueue<Progress, Never>
+        private let reports: BlockingQueue<Progress, Never>
         private let clock = SystemClock()
         private let start: Instant
-        private let letters: ByteSlice
+        private let payload: ByteSlice
         private var sent = 0
         private var done = 0
-        private var times = LatencyCounts()
+        private var times = BenchLatencyHistogram()
         private var error: ClientError?
 
         init(
-            _ producer: Producer, _ topic: String, count: Int, size: Int, throughput: Int?, _ reports: WaitingQueue<Progress, Never>
+            _ producer: Producer, topic: String, count: Int, size: Int, throughput: Int?,
+            reports: BlockingQueue<Progress, Never>
         ) {
-            (self.producer, self.topic, self.count, self.size, self.throughput) = (producer, topic, count, size, throughput)
+            self.producer = producer
+            self.topic = topic
+            self.count = count
+            self.size = size
+            self.throughput = throughput
             self.reports = reports
             start = clock.now
             var random = SystemRandomNumberGenerator()
-            letters = ByteSlice((0..<(size + 4096)).map { _ in UInt8.random(in: 0x41...0x5a, using: &random) })
+            payload = ByteSlice((0..<(size + 4096)).map { _ in UInt8.random(in: 0x41...0x5a, using: &random) })
         }
 
-        /// Sends the records that are due, as long as the producer has room, and schedules the next call.
+        /// Sends the records that are due while the producer has buffer capacity, then schedules the next call.
         func pump() {
             let now = clock.now
             let due =
-                throughput.map { rate in min(count, Int(Double((now - start).wholeMilliseconds) * Double(rate) / 1000) + 1) }
+                throughput.map { rate in
+                    min(count, Int(Double((now - start).wholeMilliseconds) * Double(rate) / 1000) + 1)
+                }
                 ?? count
             while sent < due, !producer.isFull, error == nil {
-                let number = min(Load.chunk, due - sent)
+                let number = min(LoadGenerator.chunkSize, due - sent)
                 let records = (0..<number).map { index in
                     let begin = (sent + index) % 4096
-                    return ProducerRecord(value: letters[begin..<begin + size])
+                    return ProducerRecord(value: payload[begin..<begin + size])
                 }
                 sent += number
                 let begin = clock.now
-                producer.send(records, to: topic) { [self] result in finish(result, clock.now - begin) }
+                producer.send(records, to: topic) { [self] result in finish(result, time: clock.now - begin) }
             }
             guard sent < count, error == nil else { return }
-            if producer.isFull { return producer.whenRoom { self.pump() } }
+            if producer.isFull { return producer.whenCapacityAvailable { self.pump() } }
             _ = producer.client.loop.schedule(at: now + .milliseconds(1)) { self.pump() }
         }
 
-        private func finish(_ result: Result<Delivery, ClientError>, _ time: Duration) {
+        private func finish(_ result: Result<Delivery, ClientError>, time: Duration) {
             if case .failure(let failure) = result { error = error ?? failure } else { times.add(time) }
             done += 1
-            if done == sent, done == count || error != nil { report(isOver: true) }
+            if done == sent, done == count || error != nil { report(isFinished: true) }
         }
 
         func reportEverySecond() {
             guard done < count, error == nil else { return }
-            report(isOver: false)
+            report(isFinished: false)
             _ = producer.client.loop.schedule(at: producer.client.loop.now + .seconds(1)) { self.reportEverySecond() }
         }
 
-        private func report(isOver: Bool) {
-            reports.put(Progress(records: times.count, times: times, error: error, isOver: isOver))
+        private func report(isFinished: Bool) {
+            reports.put(Progress(records: times.count, times: times, error: error, isFinished: isFinished))
         }
     }
 
@@ -100,20 +107,27 @@ final class ProduceBench {
     }
 
     func run() throws {
-        let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
+        let name = topic
+        let settings = settings
+        let count = count
+        let size = size
+        let throughput = throughput
         let _: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
-        let reports = WaitingQueue<Progress, Never>()
+        let reports = BlockingQueue<Progress, Never>()
         let clock = SystemClock()
         let start = clock.now
         _ = session.make { client in
-            let load = Load(Producer(client, settings), name, count: count, size: size, throughput: throughput, reports)
+            let load = LoadGenerator(
+                Producer(client, settings: settings), topic: name, count: count, size: size, throughput: throughput,
+                reports: reports)
             load.pump()
             load.reportEverySecond()
         }
         while true {
             for progress in reports.takeAll() {
-                let rate = BenchCommand.rate(progress.records, progress.records * size, "sent", in: clock.now - start)
-                guard progress.isOver else {
+                let rate = BenchCommand.rate(
+                    progress.records, bytes: progress.records * size, verb: "sent", in: clock.now - start)
+                guard progress.isFinished else {
                     if progress.records > 0 {
                         session.printDiagnostic("\(rate), \(BenchCommand.text(progress.times.percentile(0.5))) 50th")
                     }

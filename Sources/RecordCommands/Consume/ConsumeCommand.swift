@@ -1,7 +1,8 @@
 // `martlet consume TOPIC`: follows a topic or prints a range of records.
 //
-// The event loop fetches; the main thread decompresses, formats and writes the records, and then releases their memory. The
-// command computes the end offsets at the start. So `-e` stops at the end of that moment, even if producers keep writing.
+// The event loop fetches; the main thread decompresses, formats and writes the records, and then releases their memory.
+// The command computes the end offsets at the start. So `-e` stops at the end of that moment, even if producers keep
+// writing.
 
 import Basics
 import Bytes
@@ -35,11 +36,17 @@ package enum ConsumeCommand {
         examples: [
             ("martlet consume logs", "follow a topic"),
             ("martlet consume logs --offset start -e > copy.txt", "print all records and stop"),
-            ("martlet consume logs --offset -10 -e -f '%p:%o %k=%s\\n'", "print the last ten records of each partition"),
+            (
+                "martlet consume logs --offset -10 -e -f '%p:%o %k=%s\\n'",
+                "print the last ten records of each partition"
+            ),
             ("martlet consume logs --offset @-1h -o json", "print the records since one hour ago as JSON"),
             ("martlet consume logs -p 3 --offset 100:200", "print the offsets 100 to 199 of partition 3"),
             ("martlet consume logs -g readers", "read as a member of a group and commit the printed records"),
-            ("martlet consume -g readers '^logs-.*' --group-protocol consumer", "read all topics that match a regular expression"),
+            (
+                "martlet consume -g readers '^logs-.*' --group-protocol consumer",
+                "read all topics that match a regular expression"
+            ),
         ],
         run: run)
 
@@ -48,42 +55,50 @@ package enum ConsumeCommand {
     }
 
     private static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", "A topic, like the argument. May be repeated."),
-        OptionSpec("--offset", value: "OFFSET", "Begin at this offset, or print a range; see above. Default: end."),
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
+        OptionSpec(
+            "--offset", value: "OFFSET", help: "Begin at this offset, or print a range; see above. Default: end."),
         OptionSpec("--from-beginning", "Same as --offset start."),
-        OptionSpec("-p", "--partition", "--partitions", value: "N,…", "Read only these partitions. May be repeated."),
-        OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", "Stop after N records."),
+        OptionSpec(
+            "-p", "--partition", "--partitions", value: "N,…", help: "Read only these partitions. May be repeated."),
+        OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
         OptionSpec("-e", "--exit-eof", "Stop at the current end. Begins at the start unless --offset is given."),
-        OptionSpec("--until", value: "OFFSET", "Stop before this offset or @TIME, but at the current end at the latest."),
-        OptionSpec("-f", "--format", value: "FORMAT", "Print each record with this template, or as json. Default: %s\\n."),
-        OptionSpec("-K", "--key-separator", value: "SEP", "Print the key and SEP before each value."),
-        OptionSpec("-D", "--delimiter", value: "TEXT", "Print this text after each record. Default: \\n."),
+        OptionSpec(
+            "--until", value: "OFFSET", help: "Stop before this offset or @TIME, but at the current end at the latest."),
+        OptionSpec(
+            "-f", "--format", value: "FORMAT", help: "Print each record with this template, or as json. Default: %s\\n."
+        ),
+        OptionSpec("-K", "--key-separator", value: "SEP", help: "Print the key and SEP before each value."),
+        OptionSpec("-D", "--delimiter", value: "TEXT", help: "Print this text after each record. Default: \\n."),
         OptionSpec("-Z", "--print-null", "Print null as NULL."),
         OptionSpec("-C", "-u", "No effect. Accepted for command lines of kcat."),
         OptionSpec(
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
-            "json prints one object per line. Also accepts the offsets of kcat."),
+            help: "json prints one object per line. Also accepts the offsets of kcat."),
         OptionSpec("-J", "--json", "Same as -o json."),
-        OptionSpec("--idle", "--timeout-ms", value: "TIME", "Stop when no record has arrived for this time."),
+        OptionSpec("--idle", "--timeout-ms", value: "TIME", help: "Stop when no record has arrived for this time."),
         OptionSpec(
             "--formatter-property", "--consumer-property", value: "KEY=VALUE",
-            "Same as -X, with the names of Kafka's console consumer."),
+            help: "Same as -X, with the names of Kafka's console consumer."),
         OptionSpec("--raw", "Write control characters to a terminal without escapes."),
-        OptionSpec("-g", "-G", "--group", value: "GROUP", "Read as a member of this group."),
+        OptionSpec("-g", "-G", "--group", value: "GROUP", help: "Read as a member of this group."),
         OptionSpec(
             "--group-protocol", value: "PROTOCOL", choices: ["classic", "consumer"],
-            "Group protocol: classic (default) or consumer (KIP-848)."),
-        OptionSpec("--instance-id", value: "NAME", "Join as a static member, which can restart without a rebalance."),
-        OptionSpec("--assignor", value: "NAME,…", "Assignors in order of preference: range, roundrobin, cooperative-sticky."),
+            help: "Group protocol: classic (default) or consumer (KIP-848)."),
+        OptionSpec(
+            "--instance-id", value: "NAME", help: "Join as a static member, which can restart without a rebalance."),
+        OptionSpec(
+            "--assignor", value: "NAME,…",
+            help: "Assignors in order of preference: range, roundrobin, cooperative-sticky."),
         OptionSpec("--no-commit", "Do not commit offsets."),
         OptionSpec(
             "--isolation", "--isolation-level", value: "LEVEL", choices: ["read_uncommitted", "read_committed"],
-            "Isolation level: read_uncommitted (default) or read_committed."),
+            help: "Isolation level: read_uncommitted (default) or read_committed."),
         OptionSpec("--read-committed", "Same as --isolation read_committed."),
-        OptionSpec("--fetch-max-bytes", value: "BYTES", "Limit of a fetch response. Default: 33554432."),
+        OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Limit of a fetch response. Default: 33554432."),
         OptionSpec(
             "--out-of-range", value: "POLICY", choices: ["fail", "nearest", "earliest", "latest"],
-            "Reaction to an offset that the log does not have. Default: fail."),
+            help: "Reaction to an offset that the log does not have. Default: fail."),
     ]
 }
 
@@ -102,12 +117,12 @@ private final class ConsumeJob {
     private let printer: RecordPrinter
     private let settings: ConsumerSettings
     private let session: Session
-    private let events = WaitingQueue<Event, Never>()
-    private var stops: [TopicPartition: Offset] = [:]
+    private let events = BlockingQueue<Event, Never>()
+    private var stopOffsets: [TopicPartition: Offset] = [:]
     private var unfinished: Set<TopicPartition> = []
     private var printed = 0
     private var hasPrintedWaiting = false
-    private var idle: IdleWatch?
+    private var idle: IdleTimer?
 
     init(_ arguments: Arguments) throws {
         self.arguments = arguments
@@ -123,7 +138,8 @@ private final class ConsumeJob {
         let partitions = try topics.flatMap(partitions)
         let starts = try resolve(partitions)
         begin(starts)
-        idle = try arguments.duration("--idle").map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
+        idle = try arguments.duration("--idle").map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) }
+        }
         while !unfinished.isEmpty {
             for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
             try printer.output.flush()
@@ -138,19 +154,23 @@ private final class ConsumeJob {
         let wanted = arguments.all("-p").flatMap { $0.split(separator: ",") }
         guard !wanted.isEmpty else { return info.topicPartitions }
         return try wanted.map { text in
-            guard let number = Int32(text) else { throw UsageError(description: "-p \(text): expected a partition number") }
+            guard let number = Int32(text) else {
+                throw UsageError(description: "-p \(text): expected a partition number")
+            }
             guard info[number] != nil else {
-                throw Failure("topic '\(name.printable)' has no partition \(number)", .notFound)
+                throw Failure("topic '\(name.printable)' has no partition \(number)", code: .notFound)
             }
             return TopicPartition(name, number)
         }
     }
 
-    /// Returns the first offset of each partition, and fills `stops` and `unfinished`.
+    /// Returns the first offset of each partition, and fills `stopOffsets` and `unfinished`.
     private func resolve(_ partitions: [TopicPartition]) throws -> [(TopicPartition, Offset)] {
         let positions = [range.from] + (range.to.map { [$0] } ?? [])
         let specs = partitions.with([.start, .end] + positions.compactMap(\.spec))
-        let offsets = try Failure.wrapping { try session.offsetsByPartition(specs, readsCommitted: settings.readsCommitted) }
+        let offsets = try Failure.wrapping {
+            try session.offsetsByPartition(specs, readsCommitted: settings.readsCommitted)
+        }
         return partitions.map { partition in
             let known = offsets[partition] ?? [:]
             // An offset of -1 means that the broker knows none.
@@ -162,7 +182,7 @@ private final class ConsumeJob {
             let start = offset(range.from)
             if let to = range.to {
                 let stop = min(offset(to), end)
-                stops[partition] = stop
+                stopOffsets[partition] = stop
                 // If the start is beyond the end, `--out-of-range` decides.
                 if start < stop || start > end { unfinished.insert(partition) }
             } else {
@@ -174,11 +194,12 @@ private final class ConsumeJob {
 
     private func begin(_ starts: [(TopicPartition, Offset)]) {
         let wanted = starts.filter { unfinished.contains($0.0) }.map { partition, start in
-            // With a stop below the start the consumer would not fetch, and would not detect the offset that is out of range.
-            (partition, start, stops[partition].flatMap { start < $0 ? $0 : nil })
+            // With a stop below the start the consumer would not fetch, and would not detect the offset that is out of
+            // range.
+            (partition, start, stopOffsets[partition].flatMap { start < $0 ? $0 : nil })
         }
         consumer = session.make { [settings, events] client in
-            let consumer = Consumer(client, settings)
+            let consumer = Consumer(client, settings: settings)
             consumer.onEvent = { events.put(.consumer($0)) }
             for (partition, offset, stop) in wanted { consumer.assign(partition, from: offset, stop: stop) }
             return consumer
@@ -192,19 +213,19 @@ private final class ConsumeJob {
     /// Handles an event. Returns true when enough records are printed.
     private func handle(_ event: Event) throws -> Bool {
         switch event {
-        case .idle: return idle?.isOver() ?? false
+        case .idle: return idle?.hasExpired() ?? false
         case .consumer(.records(let records)):
             idle?.recordArrived()
-            let isEnough = try print(records)
+            let reachedLimit = try print(records)
             let consumer = consumer
             session.loop.post { consumer?.value.release(records) }
-            if let stop = stops[records.partition], records.next >= stop { unfinished.remove(records.partition) }
-            return isEnough
+            if let stop = stopOffsets[records.partition], records.next >= stop { unfinished.remove(records.partition) }
+            return reachedLimit
         case .consumer(.end(let partition, _)):
-            if stops[partition] != nil { unfinished.remove(partition) } else { printWaiting() }
+            if stopOffsets[partition] != nil { unfinished.remove(partition) } else { printWaiting() }
         case .consumer(.reset(let partition, let from, let to)):
             session.printDiagnostic("martlet consume: \(partition) has no offset \(from); continuing at \(to)")
-            if let stop = stops[partition], to >= stop { unfinished.remove(partition) }
+            if let stop = stopOffsets[partition], to >= stop { unfinished.remove(partition) }
         case .consumer(.failed(_, let error)):
             try printer.output.flush()
             throw Failure(error)
@@ -216,12 +237,13 @@ private final class ConsumeJob {
     private func printWaiting() {
         guard printed == 0, !hasPrintedWaiting, StandardStream.error.isTerminal else { return }
         hasPrintedWaiting = true
-        session.printDiagnostic("waiting for new records" + (range.from == .end ? "; --offset start reads from the beginning" : ""))
+        session.printDiagnostic(
+            "waiting for new records" + (range.from == .end ? "; --offset start reads from the beginning" : ""))
     }
 
     private func print(_ records: FetchedRecords) throws -> Bool {
-        var walk = RecordWalk(records)
-        let stop = stops[records.partition] ?? Offset(.max)
+        var walk = FetchedRecordIterator(records)
+        let stop = stopOffsets[records.partition] ?? Offset(.max)
         do {
             while let record = try walk.next() {
                 guard record.offset < stop else { break }
@@ -238,7 +260,7 @@ private final class ConsumeJob {
 }
 
 extension Arguments {
-    /// `-o` selects the output format here, and the offset in kcat. Values that are no format are offsets.
+    /// The `-o` values that are output formats. Any other value is an offset, as in kcat.
     private var outputs: [String] { all("-o").filter(["table", "json", "ndjson"].contains) }
 
     fileprivate var printsJson: Bool { has("-J") || outputs.last.map { $0 != "table" } ?? false }
@@ -251,8 +273,8 @@ extension Arguments {
             format = console
         } else if let text = value("-f") {
             format = try RecordFormat(text)
-            // A word without a field, such as `yaml` or `base64`, is another tool's format name. As a template it would discard the
-            // records that the command acknowledges or commits.
+            // A word without a field, such as `yaml` or `base64`, is another tool's format name. As a template it would
+            // discard the records that the command acknowledges or commits.
             let isDestructive = path != ["consume"] || has("-g")
             if isDestructive, !text.contains("%"), text.count(where: \.isLetter) >= 3 {
                 throw UsageError(description: "--format \(text): expected json, or a template such as '%k %s\\n'")
@@ -296,16 +318,18 @@ extension Arguments {
         switch value("--isolation") ?? properties["isolation.level"] {
         case nil, "read_uncommitted", "uncommitted": break
         case "read_committed", "committed": settings.readsCommitted = true
-        case let other?: throw UsageError(description: "--isolation \(other): expected read_uncommitted or read_committed")
+        case let other?:
+            throw UsageError(description: "--isolation \(other): expected read_uncommitted or read_committed")
         }
         if has("--read-committed") { settings.readsCommitted = true }
-        if let bytes = try int("--fetch-max-bytes", in: 1...(1 << 30)) { settings.fetchBytesMax = bytes }
+        if let bytes = try int("--fetch-max-bytes", in: 1...(1 << 30)) { settings.maxFetchBytes = bytes }
         switch value("--out-of-range") {
         case nil, "fail": break
         case "nearest": settings.outOfRange = .nearest
         case "earliest": settings.outOfRange = .earliest
         case "latest": settings.outOfRange = .latest
-        case let other?: throw UsageError(description: "--out-of-range \(other): expected fail, nearest, earliest or latest")
+        case let other?:
+            throw UsageError(description: "--out-of-range \(other): expected fail, nearest, earliest or latest")
         }
         return settings
     }

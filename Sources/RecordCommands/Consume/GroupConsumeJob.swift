@@ -1,7 +1,7 @@
 // `martlet consume -g GROUP TOPIC…`: reads as a member of a group and commits the printed records.
 //
-// The command commits an offset only after it has written the record to standard output. Whenever the program ends, it commits
-// the printed records and leaves the group.
+// The command commits an offset only after it has written the record to standard output. Whenever the program ends, it
+// commits the printed records and leaves the group.
 
 import Basics
 import Client
@@ -27,7 +27,7 @@ final class GroupConsumeJob {
     private let stopsAtEnd: Bool
     private let printer: RecordPrinter
     private let session: Session
-    private let events = WaitingQueue<Event, Never>()
+    private let events = BlockingQueue<Event, Never>()
     private var consumer: Confined<GroupConsumer>?
     private var unfinished: Set<TopicPartition> = []
     private var hasAssignment = false
@@ -36,7 +36,7 @@ final class GroupConsumeJob {
     private var printed = 0
     private var hasPrintedWaiting = false
     private let idleLimit: Duration?
-    private var idle: IdleWatch?
+    private var idle: IdleTimer?
 
     init(_ arguments: Arguments) throws {
         settings = try arguments.groupSettings()
@@ -45,7 +45,8 @@ final class GroupConsumeJob {
         stopsAtEnd = arguments.has("-e")
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson() || arguments.has("-J"))
         for option in ["--offset", "--until", "-p"] where arguments.value(option) != nil {
-            throw UsageError(description: "\(option) cannot be combined with -g: a group begins at its committed offsets")
+            throw UsageError(
+                description: "\(option) cannot be combined with -g: a group begins at its committed offsets")
         }
         session = try Session(arguments)
     }
@@ -55,19 +56,21 @@ final class GroupConsumeJob {
         printer.output.onBrokenPipe = { self.close() }
         defer { close() }
         try begin()
-        idle = idleLimit.map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
+        idle = idleLimit.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
         while true {
             for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
         }
     }
 
-    /// Checks the coordinator and the topics first: a member would wait for them without a message.
+    /// Checks the coordinator and topics up front, because a group member would wait for them silently.
     private func checkGroup() throws {
         try checkTopics()
         let group = settings.group
         let found: Result<Void, ClientError> = session.result { $0.findCoordinator(of: group, completion: $1) }
-        guard case .failure(.refused(.coordinatorNotAvailable, let reason)) = found else { return try session.value(found) }
-        throw Failure(reason, .unreachable)
+        guard case .failure(.refused(.coordinatorNotAvailable, let reason)) = found else {
+            return try session.value(found)
+        }
+        throw Failure(reason, code: .unreachable)
     }
 
     private func checkTopics() throws {
@@ -85,7 +88,7 @@ final class GroupConsumeJob {
     private func begin() throws {
         let events = events
         consumer = session.make { [settings] client in
-            let consumer = GroupConsumer(client, settings)
+            let consumer = GroupConsumer(client, settings: settings)
             consumer.onEvent = { events.put(.consumer($0)) }
             consumer.start()
             return consumer
@@ -95,7 +98,8 @@ final class GroupConsumeJob {
 
     private func close() {
         guard let consumer else { return }
-        let (loop, timeout) = (session.loop, session.timeout)
+        let loop = session.loop
+        let timeout = session.timeout
         loop.wait { done in consumer.value.close(deadline: loop.now + timeout) { done(()) } }
     }
 
@@ -104,7 +108,7 @@ final class GroupConsumeJob {
         switch event {
         case .consumer(let event): try handle(event)
         case .unassigned: !hasAssignment
-        case .idle: idle?.isOver() ?? false
+        case .idle: idle?.hasExpired() ?? false
         case .stop: true
         }
     }
@@ -120,7 +124,8 @@ final class GroupConsumeJob {
             unfinished.formUnion(offsets.keys)
             if offsets.isEmpty { awaitAssignment() } else { hasAssignment = true }
             let names = offsets.sorted { $0.key < $1.key }.map { "\("\($0.key)".printable) at \($0.value)" }
-            session.printDiagnostic("martlet consume: assigned \(names.isEmpty ? "no partitions" : names.joined(separator: ", "))")
+            session.printDiagnostic(
+                "martlet consume: assigned \(names.isEmpty ? "no partitions" : names.joined(separator: ", "))")
         case .revoked(let partitions, let isLost):
             unfinished.subtract(partitions)
             let names = partitions.map { "\($0)".printable }.joined(separator: ", ")
@@ -143,7 +148,8 @@ final class GroupConsumeJob {
 
     private func awaitAssignment() {
         guard stopsAtEnd, !hasAssignment else { return }
-        let (loop, events) = (session.loop, events)
+        let loop = session.loop
+        let events = events
         loop.post { _ = loop.schedule(at: loop.now + GroupConsumeJob.assignmentTimeout) { events.put(.unassigned) } }
     }
 
@@ -156,7 +162,7 @@ final class GroupConsumeJob {
             return false
         }
         unfinished.insert(records.partition)
-        var walk = RecordWalk(records)
+        var walk = FetchedRecordIterator(records)
         var last: Offset?
         do {
             while let record = try walk.next() {
@@ -212,7 +218,8 @@ extension Arguments {
         try settings.set(times: properties)
         if has("--no-commit") || properties["enable.auto.commit"] == "false" { settings.commitInterval = nil }
         settings.fetch = try consumerSettings()
-        settings.fetch.outOfRange = settings.reset == .earliest ? .earliest : settings.reset == .latest ? .latest : .fail
+        settings.fetch.outOfRange =
+            settings.reset == .earliest ? .earliest : settings.reset == .latest ? .latest : .fail
         return settings
     }
 }

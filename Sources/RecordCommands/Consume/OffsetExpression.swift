@@ -36,7 +36,7 @@ enum OffsetPosition: Equatable {
         }
     }
 
-    /// The request for the broker that the position needs, if any.
+    /// The ListOffsets query needed to resolve the position, if any.
     var spec: OffsetSpec? {
         switch self {
         case .start, .afterStart: .start
@@ -68,7 +68,12 @@ struct OffsetExpression: Equatable {
     init?(_ text: String, now: Timestamp) {
         if text.hasPrefix("s@") || text.hasPrefix("e@") {
             guard let time = TimeExpression.time(String(text.dropFirst(2)), now: now) else { return nil }
-            if text.hasPrefix("s") { from = .time(time) } else { (from, to) = (.start, .time(time)) }
+            if text.hasPrefix("s") {
+                from = .time(time)
+            } else {
+                from = .start
+                to = .time(time)
+            }
             return
         }
         if let whole = OffsetPosition(text, now: now) {
@@ -81,7 +86,8 @@ struct OffsetExpression: Equatable {
             let tail = String(text[text.index(after: colon)...])
             let first = head.isEmpty ? .start : OffsetPosition(head, now: now)
             guard let first, let second = tail.isEmpty ? .end : OffsetPosition(tail, now: now) else { continue }
-            (from, to) = (first, second)
+            from = first
+            to = second
             return
         }
         return nil

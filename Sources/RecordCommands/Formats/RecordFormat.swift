@@ -9,8 +9,8 @@
 // Null becomes an empty text in a template and null in JSON. Bytes that are not UTF-8 become base64 in the JSON fields
 // `key_base64` and `value_base64`, which `produce --input json` can read.
 //
-// Names, keys and values may contain control characters. On a terminal they appear as escapes; pipes and files get the original
-// bytes.
+// Names, keys and values may contain control characters. On a terminal they appear as escapes; pipes and files get the
+// original bytes.
 
 import Basics
 package import Bytes
@@ -43,29 +43,34 @@ package struct RecordFormat: Sendable {
     }
 
     package let parts: [Part]
-    /// The format is the value and a line end, which has a faster implementation.
+    /// Whether the format is just the value and a newline, which has a fast path.
     let isValueLines: Bool
     /// Whether control characters appear as escapes.
     package var isForTerminal = false
     /// The text for null.
     var null = ""
     /// Writes headers in the format of Kafka's console consumer.
-    private var isOfConsole = false
+    private var usesConsoleConsumerStyle = false
 
-    /// Makes the format for the properties of Kafka's console consumer, such as `print.key`. Returns nil if there are none.
+    /// Makes the format for the properties of Kafka's console consumer, such as `print.key`. Returns nil if there are
+    /// none.
     init?(console properties: [String: String]) throws(UsageError) {
-        guard properties.keys.contains(where: { $0.hasPrefix("print.") || $0.hasSuffix(".separator") }) else { return nil }
+        guard properties.keys.contains(where: { $0.hasPrefix("print.") || $0.hasSuffix(".separator") }) else {
+            return nil
+        }
         let columns: [(name: String, parts: [Part])] = [
             ("timestamp", [.timestampType, .literal(ByteSlice(":".utf8)), .timestamp]),
             ("partition", [.literal(ByteSlice("Partition:".utf8)), .partition]),
             ("offset", [.literal(ByteSlice("Offset:".utf8)), .offset]),
             ("headers", [.headers]), ("key", [.key(.plain)]), ("value", [.value(.plain)]),
         ]
-        let chosen = columns.filter { properties["print.\($0.name)"] ?? ($0.name == "value" ? "true" : "false") == "true" }
+        let chosen = columns.filter {
+            properties["print.\($0.name)"] ?? ($0.name == "value" ? "true" : "false") == "true"
+        }
         let separator = Part.literal(try RecordFormat.bytes(properties["key.separator"] ?? "\\t"))
         let end = Part.literal(try RecordFormat.bytes(properties["line.separator"] ?? "\\n"))
         self.init(chosen.isEmpty ? [] : Array(chosen.map(\.parts).joined(separator: [separator])) + [end])
-        isOfConsole = true
+        usesConsoleConsumerStyle = true
         null = "null"
     }
 
@@ -105,7 +110,7 @@ package struct RecordFormat: Sendable {
                     continue
                 }
                 flush()
-                parts.append(try RecordFormat.part(letter, &rest))
+                parts.append(try RecordFormat.part(letter, rest: &rest))
             } else {
                 literal.append(byte)
             }
@@ -115,7 +120,7 @@ package struct RecordFormat: Sendable {
     }
 
     /// Returns the part for `letter` and removes its parameters from the beginning of `rest`.
-    private static func part(_ letter: UInt8, _ rest: inout ArraySlice<UInt8>) throws(UsageError) -> Part {
+    private static func part(_ letter: UInt8, rest: inout ArraySlice<UInt8>) throws(UsageError) -> Part {
         switch Character(Unicode.Scalar(letter)) {
         case "t": return .topic(Encoding(&rest))
         case "p": return .partition
@@ -169,15 +174,15 @@ package struct RecordFormat: Sendable {
             switch part {
             case .literal(let bytes): try output.write(bytes)
             case .topic(.plain): try output.write(isForTerminal ? partition.topic.printable : partition.topic)
-            case .topic(let encoding): try put(ByteSlice(Array(partition.topic.utf8)), encoding, to: output)
+            case .topic(let encoding): try put(ByteSlice(Array(partition.topic.utf8)), encoding: encoding, to: output)
             case .partition: try output.write(String(partition.partition))
             case .offset: try output.write(String(record.offset.rawValue))
             case .timestamp: try output.write(String(record.timestamp.milliseconds))
             case .timestampType: try output.write(record.isLogAppendTime ? "LogAppendTime" : "CreateTime")
             case .date: try output.write(TimeExpression.text(record.timestamp))
             case .time(let format): try output.write(format.text(record.timestamp))
-            case .key(let encoding): try put(record.key, encoding, to: output)
-            case .value(let encoding): try put(record.value, encoding, to: output)
+            case .key(let encoding): try put(record.key, encoding: encoding, to: output)
+            case .value(let encoding): try put(record.value, encoding: encoding, to: output)
             case .keyCount: try output.write(String(record.key?.count ?? -1))
             case .valueCount: try output.write(String(record.value?.count ?? -1))
             case .headers: try put(record.headers, to: output)
@@ -186,16 +191,16 @@ package struct RecordFormat: Sendable {
     }
 
     private func put(_ headers: [RecordHeader], to output: Output) throws {
-        if isOfConsole, headers.isEmpty { try output.write("NO_HEADERS") }
+        if usesConsoleConsumerStyle, headers.isEmpty { try output.write("NO_HEADERS") }
         for (index, header) in headers.enumerated() {
             if index > 0 { try output.write(",") }
             try output.write(isForTerminal ? header.key.printable : header.key)
-            try output.write(isOfConsole ? ":" : "=")
+            try output.write(usesConsoleConsumerStyle ? ":" : "=")
             try put(header.value, to: output)
         }
     }
 
-    private func put(_ bytes: ByteSlice?, _ encoding: Encoding = .plain, to output: Output) throws {
+    private func put(_ bytes: ByteSlice?, encoding: Encoding = .plain, to output: Output) throws {
         guard let bytes else { return try output.write(null) }
         switch encoding {
         case .plain: break
@@ -204,7 +209,9 @@ package struct RecordFormat: Sendable {
             return try output.write(bytes: bytes.array.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
         case .base64: return try output.write(Base64.encode(bytes.array))
         }
-        guard isForTerminal, bytes.array.contains(where: { $0 < 0x20 || $0 >= 0x7f }) else { return try output.write(bytes) }
+        guard isForTerminal, bytes.array.contains(where: { $0 < 0x20 || $0 >= 0x7f }) else {
+            return try output.write(bytes)
+        }
         try output.write(RecordFormat.visible(bytes.string))
     }
 

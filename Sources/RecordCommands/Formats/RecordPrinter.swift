@@ -1,4 +1,4 @@
-// Writes records in the format of the command line, to standard output or for a program.
+// Formats records as selected on the command line, for standard output or for a child process's standard input.
 
 import Basics
 import Bytes

@@ -17,7 +17,8 @@ package struct TimeFormat: Sendable {
     private static let fields = "FTRYmdHMSyjaAbBszZ"
     private static let days = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"]
     private static let months = [
-        "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December",
+        "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November",
+        "December",
     ]
 
     private var parts: [Part] = []
@@ -28,13 +29,16 @@ package struct TimeFormat: Sendable {
         guard rest.starts(with: start) else { return nil }
         let inner = rest.dropFirst(start.count)
         let closing: [UInt8: UInt8] = [
-            UInt8(ascii: "["): UInt8(ascii: "]"), UInt8(ascii: "{"): UInt8(ascii: "}"), UInt8(ascii: "#"): UInt8(ascii: "#"),
+            UInt8(ascii: "["): UInt8(ascii: "]"), UInt8(ascii: "{"): UInt8(ascii: "}"),
+            UInt8(ascii: "#"): UInt8(ascii: "#"),
         ]
         guard let open = inner.first, let close = closing[open] else { throw TimeFormat.malformed }
         let depth = inner.prefix { $0 == open }.count
         let end = Array(repeating: close, count: depth) + [UInt8(ascii: "}")]
         let form = inner.dropFirst(depth)
-        guard let stop = form.indices.first(where: { form[$0...].starts(with: end) }) else { throw TimeFormat.malformed }
+        guard let stop = form.indices.first(where: { form[$0...].starts(with: end) }) else {
+            throw TimeFormat.malformed
+        }
         rest = form[stop...].dropFirst(end.count)
         try parse(String(decoding: form[..<stop], as: UTF8.self))
     }
@@ -55,7 +59,8 @@ package struct TimeFormat: Sendable {
             case let letter? where TimeFormat.fields.contains(letter): parts.append(.field(letter))
             case let other:
                 let known = TimeFormat.fields.map { "%\($0)" }.joined(separator: " ")
-                throw UsageError(description: "a time format cannot contain %\(other.map { "\($0)" } ?? ""); expected \(known)")
+                throw UsageError(
+                    description: "a time format cannot contain %\(other.map { "\($0)" } ?? ""); expected \(known)")
             }
         }
     }
@@ -67,12 +72,12 @@ package struct TimeFormat: Sendable {
         return parts.map { part in
             switch part {
             case .literal(let text): text
-            case .field(let letter): TimeFormat.field(letter, time, Array(whole.utf8))
+            case .field(let letter): TimeFormat.field(letter, time: time, whole: Array(whole.utf8))
             }
         }.joined()
     }
 
-    private static func field(_ letter: Character, _ time: Timestamp, _ whole: [UInt8]) -> String {
+    private static func field(_ letter: Character, time: Timestamp, whole: [UInt8]) -> String {
         func part(_ range: Range<Int>) -> String { String(decoding: whole[range], as: UTF8.self) }
         let day = Int(clamping: time.milliseconds / 86_400_000)
         // 1970-01-01 was a Thursday.

@@ -20,8 +20,8 @@ package enum InputSource {
     }
 }
 
-/// A stream of bytes or text. Text loses its byte order mark, and UTF-16 becomes UTF-8. The reader validates UTF-8 for each line,
-/// so that the lines before an invalid one can be used.
+/// A stream of bytes or text. Text loses its byte order mark, and UTF-16 becomes UTF-8. The reader validates UTF-8 for
+/// each line, so that the lines before an invalid one can be used.
 struct InputBytes {
     private let source: InputSource
     private let isText: Bool
@@ -44,8 +44,8 @@ struct InputBytes {
         while converted.isEmpty {
             guard !isAtEnd else { return 0 }
             guard decoder != nil else { return try source.read(into: memory, at: offset) }
-            let piece = try nextPiece()
-            converted = try decoder?.decode(piece, isLast: isAtEnd)[...] ?? []
+            let chunk = try nextChunk()
+            converted = try decoder?.decode(chunk, isLast: isAtEnd)[...] ?? []
         }
         let part = converted.prefix(memory.capacity - offset)
         memory.copy(ByteSlice(part), to: offset)
@@ -53,7 +53,7 @@ struct InputBytes {
         return part.count
     }
 
-    private mutating func nextPiece() throws -> [UInt8] {
+    private mutating func nextChunk() throws -> [UInt8] {
         let memory = Memory(capacity: 64 << 10)
         let count = try source.read(into: memory, at: 0)
         isAtEnd = count == 0
@@ -64,7 +64,7 @@ struct InputBytes {
     private mutating func begin() throws {
         hasBegun = true
         var head: [UInt8] = []
-        while head.count < 4, !isAtEnd { head += try nextPiece() }
+        while head.count < 4, !isAtEnd { head += try nextChunk() }
         var decoder = TextDecoder()
         do throws(TextEncodingError) {
             let text = try decoder.decode(head, isLast: isAtEnd)
@@ -96,8 +96,8 @@ package struct LineBlocks {
         self.separator = separator
     }
 
-    /// Returns the lines of the next block without their line ends, or nil at the end of the stream. The last line may lack a
-    /// line end.
+    /// Returns the lines of the next block without their line ends, or nil at the end of the stream. The last line may
+    /// lack a line end.
     package mutating func next() throws -> [ByteSlice]? {
         guard !isAtEnd else { return nil }
         var memory = Memory(capacity: max(LineBlocks.blockSize, rest.count * 2))
@@ -111,24 +111,24 @@ package struct LineBlocks {
             if added == 0 {
                 isAtEnd = true
                 rest = .empty
-                let (lines, used) = cut(block)
+                let (lines, used) = splitLines(block)
                 endsWithoutLineEnd = used < block.count
                 return block.isEmpty ? nil : lines + (endsWithoutLineEnd ? [block.dropFirst(used)] : [])
             }
             // Complete lines are returned at once, since a terminal or a pipe may deliver the next ones much later.
             guard block.firstIndex(of: separator, from: searched) != nil else {
                 searched = count
-                guard count <= RecordMaker.sizeMax else { throw Failure("the record is larger than 1 GiB") }
+                guard count <= InputRecordParser.maxSize else { throw Failure("the record is larger than 1 GiB") }
                 if count == memory.capacity { memory = memory.doubled() }
                 continue
             }
-            let (lines, used) = cut(block)
+            let (lines, used) = splitLines(block)
             rest = block.dropFirst(used)
             return lines
         }
     }
 
-    private func cut(_ block: ByteSlice) -> (lines: [ByteSlice], used: Int) {
+    private func splitLines(_ block: ByteSlice) -> (lines: [ByteSlice], used: Int) {
         var lines: [ByteSlice] = []
         lines.reserveCapacity(block.count / 64)
         var start = 0

@@ -1,4 +1,5 @@
-// The input line or file of each record: a number (tag) for the producer, and a text for messages.
+// Tracks the input line or file of each record. Records carry a sequential tag, which is mapped back to a location for
+// error messages.
 
 import Basics
 import Client
@@ -38,12 +39,12 @@ final class InputPositions: Sendable {
         }
     }
 
-    /// Adds the name of the input to errors while it is read.
-    func naming<Value>(_ read: () throws -> Value) throws -> Value {
+    /// Runs `read`, adding the current input's name to any error.
+    func withInputName<Value>(_ read: () throws -> Value) throws -> Value {
         do {
             return try read()
         } catch let error as FileError {
-            throw Failure.reading(name, error)
+            throw Failure.reading(name, error: error)
         } catch {
             throw Failure("\(name.printable): \(error)")
         }
@@ -60,15 +61,17 @@ final class InputPositions: Sendable {
     func text(of error: ClientError, at tag: Int?) -> String { tag.map { "\(text(of: $0)): \(error)" } ?? "\(error)" }
 
     /// Returns how many records were stored, and the position in the input.
-    func text(of account: ProduceAccount, isInterrupted: Bool = false) -> String {
-        guard account.lastTag > 0 else { return "no input was read" }
+    func text(of summary: ProduceSummary, isInterrupted: Bool = false) -> String {
+        guard summary.lastTag > 0 else { return "no input was read" }
         func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }
-        guard let first = account.firstFailed ?? (account.failed > 0 ? 0 : nil) else {
+        guard let first = summary.firstFailed ?? (summary.failed > 0 ? 0 : nil) else {
             let next = isInterrupted ? "; continue after it" : ""
-            return "\(count(account.stored)) stored, up to \(text(of: account.lastTag))\(next)"
+            return "\(count(summary.stored)) stored, up to \(text(of: summary.lastTag))\(next)"
         }
-        let place = first == 0 ? "" : account.failed == 1 ? " (\(text(of: first)))" : ", the first of them \(text(of: first))"
-        let reason = isInterrupted ? account.error.map { " (\($0))" } ?? "" : ""
-        return "\(count(account.stored)) stored, \(account.failed) not\(place)\(reason); read up to \(text(of: account.lastTag))"
+        let place =
+            first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", the first of them \(text(of: first))"
+        let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
+        return
+            "\(count(summary.stored)) stored, \(summary.failed) not\(place)\(reason); read up to \(text(of: summary.lastTag))"
     }
 }

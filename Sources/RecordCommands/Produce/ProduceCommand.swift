@@ -1,7 +1,8 @@
-// `martlet produce TOPIC`: makes a record from each line of standard input or of files, from each JSON line, or from each file.
+// `martlet produce TOPIC`: makes a record from each line of standard input or of files, from each JSON line, or from
+// each file.
 //
-// The main thread reads and splits the input; the event loop batches, compresses and sends the records (`ProduceFeeder`). At the
-// end the command reports which part of the input is stored.
+// The main thread reads and splits the input; the event loop batches, compresses and sends the records
+// (`ProduceFeeder`). At the end the command reports which part of the input is stored.
 
 import Basics
 import Bytes
@@ -45,7 +46,7 @@ package final class ProduceJob {
     /// Whether the first line of the input describes the topic.
     private let isImport: Bool
     private let topic: String
-    private var maker: RecordMaker
+    private var maker: InputRecordParser
     /// Files that become one record each, and files whose lines become records.
     private let files: [String]
     private let lineFiles: [String]
@@ -59,7 +60,9 @@ package final class ProduceJob {
     /// The number of lines without the key separator, and the tag of the first one.
     private var keyless = (count: 0, first: 0)
 
-    package init(_ arguments: Arguments, isImport: Bool = false, queue: (topic: String, batchRecords: Int)? = nil) throws {
+    package init(_ arguments: Arguments, isImport: Bool = false, queue: (topic: String, batchRecords: Int)? = nil)
+        throws
+    {
         self.arguments = arguments
         self.isImport = isImport
         var positional = arguments.positional
@@ -69,13 +72,13 @@ package final class ProduceJob {
         } else if let named = arguments.value("-t") {
             topic = named
         } else {
-            topic = try arguments.required(0, "TOPIC")
+            topic = try arguments.required(0, name: "TOPIC")
             positional.removeFirst()
         }
         files = isImport ? [] : positional + arguments.all("-l")
         lineFiles = isImport ? positional : arguments.all("--lines")
         delimiter = try arguments.delimiter()
-        maker = try arguments.recordMaker()
+        maker = try arguments.recordParser()
         if isImport { maker.readsJson = true }
         var settings = try arguments.producerSettings()
         settings.batchRecords = queue?.batchRecords ?? .max
@@ -87,28 +90,28 @@ package final class ProduceJob {
     package func run() throws {
         // The topic is checked before the input is read, so that a wrong name fails at once.
         if !isImport { partitionCount = try findTopic().partitions.count }
-        let feeder = ProduceFeeder(session, topic: topic, settings, report)
+        let feeder = ProduceFeeder(session, topic: topic, settings: settings, report: report)
         if settings.transactionalId != nil {
             try feeder.beginTransactions(commitEvery: try arguments.int("--commit-every", in: 1...Int.max))
         }
         try handleSignals(feeder)
-        let account: ProduceAccount
+        let summary: ProduceSummary
         do {
-            account = try feed(feeder)
+            summary = try feed(feeder)
         } catch {
             // The records before the error are stored, so that the user can correct the input and send the rest.
-            let account = feeder.finish(isWhole: false)
-            if account.read > 0 { Diagnostics.print("martlet produce: \(positions.text(of: account))") }
+            let summary = feeder.finish(isInputComplete: false)
+            if summary.read > 0 { Diagnostics.print("martlet produce: \(positions.text(of: summary))") }
             throw error
         }
-        guard let error = account.error else {
+        guard let error = summary.error else {
             if StandardStream.error.isTerminal, report == nil, files.isEmpty {
-                session.printDiagnostic("\(count(account.read)) to \(topic)")
+                session.printDiagnostic("\(count(summary.read)) to \(topic)")
             }
             return
         }
-        Diagnostics.print("martlet produce: \(positions.text(of: account))")
-        var failure = Failure(positions.text(of: error, at: account.firstFailed), Failure.code(of: error))
+        Diagnostics.print("martlet produce: \(positions.text(of: summary))")
+        var failure = Failure(positions.text(of: error, at: summary.firstFailed), code: Failure.code(of: error))
         failure.cause = error
         throw failure
     }
@@ -123,7 +126,8 @@ package final class ProduceJob {
         let topic = try session.value(created)
         let partitions = topic.partitions.count
         session.printDiagnostic(
-            "martlet produce: created topic '\(name)' with \(partitions) \(partitions == 1 ? "partition" : "partitions")")
+            "martlet produce: created topic '\(name)' with \(partitions) \(partitions == 1 ? "partition" : "partitions")"
+        )
         return topic
     }
 
@@ -134,9 +138,9 @@ package final class ProduceJob {
             // An import must continue when its terminal is closed.
             guard signal != .hangUp else { return }
             let code: Int32 = signal == .interrupt ? 130 : 143
-            let isFirst = feeder.stop { account in
+            let isFirst = feeder.stop { summary in
                 ProgressMeter.clear()
-                Diagnostics.print("martlet produce: interrupted; \(positions.text(of: account, isInterrupted: true))")
+                Diagnostics.print("martlet produce: interrupted; \(positions.text(of: summary, isInterrupted: true))")
                 Process.exit(code)
             }
             guard !isFirst else { return }
@@ -146,19 +150,20 @@ package final class ProduceJob {
         }
     }
 
-    private func feed(_ feeder: ProduceFeeder) throws -> ProduceAccount {
-        let isTyped = files.isEmpty && lineFiles.isEmpty && StandardStream.input.isTerminal
-        let meter = ProgressMeter(isShown: StandardStream.error.isTerminal && report == nil && !isTyped)
+    private func feed(_ feeder: ProduceFeeder) throws -> ProduceSummary {
+        let isInteractive = files.isEmpty && lineFiles.isEmpty && StandardStream.input.isTerminal
+        let meter = ProgressMeter(isShown: StandardStream.error.isTerminal && report == nil && !isInteractive)
         defer { meter.end() }
         for path in lineFiles where !feeder.hasFailed {
             let source =
-                path == "-" ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
+                path == "-"
+                ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
             positions.begin(path == "-" ? "the input" : path, isLines: true)
-            try feedLines(source, feeder, meter)
+            try feedLines(source, feeder: feeder, meter: meter)
         }
         if files.isEmpty, lineFiles.isEmpty {
             positions.begin("the input", isLines: true)
-            try feedLines(.input, feeder, meter)
+            try feedLines(.input, feeder: feeder, meter: meter)
         }
         if keyless.count > 0 {
             let verb = keyless.count == 1 ? "has" : "and \(keyless.count - 1) more have"
@@ -166,27 +171,27 @@ package final class ProduceJob {
                 "martlet produce: \(positions.text(of: keyless.first)) \(verb) no key, since the separator of -K is missing"
             )
         }
-        let bytes = try feedFiles(feeder, meter)
-        let account = feeder.finish()
-        if account.error == nil, !files.isEmpty {
+        let bytes = try feedFiles(feeder, meter: meter)
+        let summary = feeder.finish()
+        if summary.error == nil, !files.isEmpty {
             let source = files.count == 1 ? files[0] : "\(files.count) files"
             let hint = hasMultilineFile ? "; use --lines to make a record from each line" : ""
             session.printDiagnostic(
                 "\(count(files.count)) of \(ProgressMeter.size(bytes)) from \(source.printable) to \(topic)\(hint)")
         }
-        return account
+        return summary
     }
 
-    private func feedLines(_ source: InputSource, _ feeder: ProduceFeeder, _ meter: ProgressMeter) throws {
+    private func feedLines(_ source: InputSource, feeder: ProduceFeeder, meter: ProgressMeter) throws {
         var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: delimiter)
         var isFirst = true
-        while !feeder.hasFailed, let lines = try positions.naming({ try blocks.next() }) {
+        while !feeder.hasFailed, let lines = try positions.withInputName({ try blocks.next() }) {
             if isFirst, !maker.readsJson, !maker.isText {
                 printEncodingHint(blocks.endsWithoutLineEnd ? lines.dropLast() : lines[...])
             }
             isFirst = false
             // The program that writes the input may have been stopped by the same signal in the middle of a line.
-            if blocks.endsWithoutLineEnd { feeder.noticeSignals() }
+            if blocks.endsWithoutLineEnd { feeder.awaitPendingSignals() }
             var records: [ProducerRecord] = []
             records.reserveCapacity(lines.count)
             let first = positions.add(lines.count)
@@ -195,7 +200,7 @@ package final class ProduceJob {
                 do {
                     if isImport, partitionCount == 0 {
                         let exported = ExportedTopic(line)
-                        try exported?.create(topic, arguments, session)
+                        try exported?.create(topic, arguments: arguments, session: session)
                         partitionCount = try findTopic().partitions.count
                         if exported != nil { continue }
                     }
@@ -221,11 +226,14 @@ package final class ProduceJob {
         let start = lines.first?.prefix(3).array ?? []
         let name = positions.name.printable
         if start.starts(with: [0xff, 0xfe]) || start.starts(with: [0xfe, 0xff]) {
-            session.printDiagnostic("martlet produce: \(name) is UTF-16 and was stored unchanged; --text converts it to UTF-8")
+            session.printDiagnostic(
+                "martlet produce: \(name) is UTF-16 and was stored unchanged; --text converts it to UTF-8")
         } else if start == [0xef, 0xbb, 0xbf] {
-            session.printDiagnostic("martlet produce: \(name) begins with a byte order mark, which was stored; --text removes it")
+            session.printDiagnostic(
+                "martlet produce: \(name) begins with a byte order mark, which was stored; --text removes it")
         } else if delimiter == 10, !lines.isEmpty, lines.allSatisfy({ $0.count > 0 && $0[$0.count - 1] == 13 }) {
-            session.printDiagnostic("martlet produce: the lines of \(name) end in CR LF, and the CR was stored; --text removes it")
+            session.printDiagnostic(
+                "martlet produce: the lines of \(name) end in CR LF, and the CR was stored; --text removes it")
         }
     }
 
@@ -242,11 +250,11 @@ package final class ProduceJob {
     }
 
     /// Sends each file as a record and returns the total size.
-    private func feedFiles(_ feeder: ProduceFeeder, _ meter: ProgressMeter) throws -> Int {
+    private func feedFiles(_ feeder: ProduceFeeder, meter: ProgressMeter) throws -> Int {
         var bytes = 0
         for path in files where !feeder.hasFailed {
             let content = try Failure.reading(path) { () throws(FileError) in
-                try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: RecordMaker.sizeMax)
+                try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: InputRecordParser.maxSize)
             }
             guard let content else { throw Failure("\(path): the record is larger than 1 GiB") }
             positions.begin(path, isLines: false)
@@ -256,10 +264,11 @@ package final class ProduceJob {
             do {
                 made = try maker.record(isText ? ByteSlice(try decodeText(content.array).utf8) : content)
             } catch {
-                throw Failure("\(path): \(error)" + (maker.readsJson ? "; use --lines to read a JSON object from each line" : ""))
+                throw Failure(
+                    "\(path): \(error)" + (maker.readsJson ? "; use --lines to read a JSON object from each line" : ""))
             }
             if var record = made {
-                try positions.naming { try check(record) }
+                try positions.withInputName { try check(record) }
                 record.tag = tag
                 feeder.feed([record], through: tag)
             }

@@ -1,7 +1,8 @@
 // Passes blocks of records from the main thread to the producer on the event loop, and counts the results.
 //
-// At most `blocksMax` blocks wait, and the loop passes a block on only when the producer has room, so the memory is limited. A
-// signal stops the reading but not the sending: the records that were read are stored, and the summary shows where to continue.
+// Memory is bounded: at most `maxBlocks` blocks are queued, and the loop forwards one only when the producer has buffer
+// capacity. A signal stops reading but not sending, so records already read are stored and the summary shows where to
+// resume.
 
 import Basics
 import Bytes
@@ -13,7 +14,7 @@ import Records
 import Synchronization
 
 /// The results of a run.
-struct ProduceAccount: Sendable {
+struct ProduceSummary: Sendable {
     /// The number of records that were read.
     var read = 0
     /// The tag of the last line or file that was read.
@@ -33,94 +34,97 @@ final class ProduceFeeder: Sendable {
         /// A signal has arrived: no more records are accepted.
         var isStopped = false
         var isFinishing = false
-        var account = ProduceAccount()
+        var summary = ProduceSummary()
         /// The number of records up to the last commit, and the tag of the last one. Nil without transactions.
         var committed: (read: Int, tag: Int)?
         /// Records after which a transaction is committed; nil for one transaction.
         var commitEvery: Int?
     }
 
-    private static let blocksMax = 4
+    private static let maxBlocks = 4
     private let session: Session
     private let topic: String
-    private let point = WaitPoint()
+    private let point = ConditionLock()
     private let state = Mutex(State())
     private let report: RecordFormat?
     private let target: Confined<Producer>
 
-    init(_ session: Session, topic: String, _ settings: ProducerSettings, _ report: RecordFormat?) {
+    init(_ session: Session, topic: String, settings: ProducerSettings, report: RecordFormat?) {
         self.session = session
         self.topic = topic
         self.report = report
-        target = session.make { Producer($0, settings) }
+        target = session.make { Producer($0, settings: settings) }
         session.loop.post { [self] in target.value.onFailure = { self.record($0) } }
     }
 
-    var hasFailed: Bool { state.withLock { $0.account.error != nil } }
+    var hasFailed: Bool { state.withLock { $0.summary.error != nil } }
 
     // MARK: Main thread
 
-    /// Passes on the records of the input up to `tag`. Waits until there is room. After a signal the call does not return: the
-    /// handler of the signal ends the process.
+    /// Submits the input's records up to `tag`, blocking while the queue is full. Never returns after a signal; the
+    /// signal handler exits the process.
     func feed(_ records: [ProducerRecord], through tag: Int) {
         var rest = records[...]
-        while let room, room > 0, rest.count > room {
-            let part = rest.prefix(room)
+        while let transactionCapacity, transactionCapacity > 0, rest.count > transactionCapacity {
+            let part = rest.prefix(transactionCapacity)
             feedPart(Array(part), through: part.last?.tag ?? tag)
-            rest = rest.dropFirst(room)
+            rest = rest.dropFirst(transactionCapacity)
         }
         feedPart(Array(rest), through: tag)
     }
 
     /// The number of records that the open transaction may still get. Nil if it has no limit.
-    private var room: Int? {
+    private var transactionCapacity: Int? {
         state.withLock { state in
-            state.committed.flatMap { committed in state.commitEvery.map { $0 - (state.account.read - committed.read) } }
+            state.committed.flatMap { committed in state.commitEvery.map { $0 - (state.summary.read - committed.read) }
+            }
         }
     }
 
     /// Passes on records that belong to one transaction.
     private func feedPart(_ records: [ProducerRecord], through tag: Int) {
         point.locked {
-            while state.withLock({ $0.isStopped || ($0.blocks >= Self.blocksMax && $0.account.error == nil) }) { point.wait() }
+            while state.withLock({ $0.isStopped || ($0.blocks >= Self.maxBlocks && $0.summary.error == nil) }) {
+                point.wait()
+            }
             state.withLock {
                 $0.blocks += records.isEmpty ? 0 : 1
-                $0.account.read += records.count
-                $0.account.lastTag = tag
+                $0.summary.read += records.count
+                $0.summary.lastTag = tag
             }
         }
         if !records.isEmpty { session.loop.post { [self] in send(records) } }
         let isDue = state.withLock { state in
-            state.committed.map { state.account.read - $0.read >= state.commitEvery ?? .max } ?? false
+            state.committed.map { state.summary.read - $0.read >= state.commitEvery ?? .max } ?? false
         }
         if isDue { endTransaction(isCommitted: true) }
     }
 
     /// Waits until the signals that arrived before this call are handled.
-    func noticeSignals() {
-        // The first step may run before the event loop reads the signals, the second one runs after it.
+    func awaitPendingSignals() {
+        // Two round trips: the first may run before the event loop polls for signals.
         for _ in 0..<2 { session.loop.wait { done in done(()) } }
     }
 
-    /// Waits until each record has its result. `isWhole` is false if the input was not read to its end: then the open transaction
-    /// is aborted.
-    func finish(isWhole: Bool = true) -> ProduceAccount {
+    /// Waits until each record has its result. `isInputComplete` is false if the input was not read to its end: then
+    /// the open transaction is aborted.
+    func finish(isInputComplete: Bool = true) -> ProduceSummary {
         point.locked {
             while state.withLock({ $0.isStopped }) { point.wait() }
             state.withLock { $0.isFinishing = true }
         }
         awaitResults()
-        if state.withLock({ $0.committed != nil }) { endTransaction(isCommitted: isWhole) }
-        return state.withLock { $0.account }
+        if state.withLock({ $0.committed != nil }) { endTransaction(isCommitted: isInputComplete) }
+        return state.withLock { $0.summary }
     }
 
     private func awaitResults() { session.loop.wait { [self] done in flush { done(()) } } }
 
     // MARK: Loop
 
-    /// Accepts no more records, and calls `completion` when each accepted one has its result. Returns false if the feeder already
-    /// stops or finishes.
-    func stop(_ completion: @escaping @Sendable (ProduceAccount) -> Void) -> Bool {
+    /// Accepts no more records, and calls `completion` when each accepted one has its result. Returns false if the
+    /// feeder already stops or finishes.
+    func stop(_ completion: @escaping @Sendable (ProduceSummary) -> Void) -> Bool {
         let isFirst = state.withLock { state in
             guard !state.isStopped, !state.isFinishing else { return false }
             state.isStopped = true
@@ -128,19 +132,19 @@ final class ProduceFeeder: Sendable {
         }
         guard isFirst else { return false }
         flush { [self] in
-            guard state.withLock({ $0.committed != nil }) else { return completion(state.withLock { $0.account }) }
+            guard state.withLock({ $0.committed != nil }) else { return completion(state.withLock { $0.summary }) }
             target.value.abortTransaction(deadline: session.loop.now + session.timeout) { _ in
                 self.recordAbort(nil)
-                completion(self.state.withLock { $0.account })
+                completion(self.state.withLock { $0.summary })
             }
         }
         return true
     }
 
-    /// Passes a block to the producer as soon as it has room.
+    /// Passes a block to the producer once it has buffer capacity.
     private func send(_ records: [ProducerRecord]) {
         let producer = target.value
-        guard !producer.isFull else { return producer.whenRoom { self.send(records) } }
+        guard !producer.isFull else { return producer.whenCapacityAvailable { self.send(records) } }
         if let report {
             for record in records {
                 producer.send(record, to: topic) { [self] result in
@@ -164,10 +168,10 @@ final class ProduceFeeder: Sendable {
     private func record(_ failure: FailedRecords) {
         point.locked {
             state.withLock { state in
-                state.account.failed += failure.count
-                if state.account.error == nil || failure.firstTag ?? .max < state.account.firstFailed ?? .max {
-                    state.account.error = failure.error
-                    state.account.firstFailed = failure.firstTag
+                state.summary.failed += failure.count
+                if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
+                    state.summary.error = failure.error
+                    state.summary.firstFailed = failure.firstTag
                 }
             }
             point.wakeAll()
@@ -176,7 +180,7 @@ final class ProduceFeeder: Sendable {
 
     private func flush(_ completion: @escaping @Sendable () -> Void) {
         guard state.withLock({ $0.blocks == 0 }) else {
-            return target.value.whenRoom { self.session.loop.post { self.flush(completion) } }
+            return target.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
         }
         target.value.flush(completion)
     }
@@ -189,20 +193,23 @@ extension ProduceFeeder {
     func beginTransactions(commitEvery: Int?) throws {
         let target = target
         try session.admin { target.value.beginTransactions(deadline: $0.deadline, completion: $1) }
-        state.withLock { ($0.committed, $0.commitEvery) = ((0, 0), commitEvery) }
+        state.withLock {
+            $0.committed = (0, 0)
+            $0.commitEvery = commitEvery
+        }
     }
 
-    /// Commits the open transaction. Aborts it if `isCommitted` is false, if a record has failed, or if the commit fails. Main
-    /// thread.
+    /// Commits the open transaction. Aborts it if `isCommitted` is false, if a record has failed, or if the commit
+    /// fails. Main thread.
     private func endTransaction(isCommitted: Bool) {
         let target = target
         awaitResults()
-        let commits = isCommitted && state.withLock { $0.account.error == nil }
+        let commits = isCommitted && state.withLock { $0.summary.error == nil }
         var failure: ClientError?
         if commits {
             let result = session.result { target.value.commitTransaction(deadline: $0.deadline, completion: $1) }
             guard case .failure(let error) = result else {
-                return state.withLock { $0.committed = ($0.account.read, $0.account.lastTag) }
+                return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
             }
             failure = error
         }
@@ -213,10 +220,10 @@ extension ProduceFeeder {
     /// Counts all records since the last commit as failed.
     private func recordAbort(_ error: ClientError?) {
         state.withLock { state in
-            guard let committed = state.committed, state.account.read > committed.read else { return }
-            state.account.failed = state.account.read - committed.read
-            state.account.firstFailed = committed.tag + 1
-            state.account.error = state.account.error ?? error
+            guard let committed = state.committed, state.summary.read > committed.read else { return }
+            state.summary.failed = state.summary.read - committed.read
+            state.summary.firstFailed = committed.tag + 1
+            state.summary.error = state.summary.error ?? error
         }
     }
 }

@@ -10,9 +10,9 @@ import Records
 import Synchronization
 
 /// Makes records according to the options of `martlet produce`.
-package struct RecordMaker: Sendable {
+package struct InputRecordParser: Sendable {
     /// Limit of a record. No broker accepts larger ones, and an endless line would fill the memory.
-    static let sizeMax = 1 << 30
+    static let maxSize = 1 << 30
 
     var keySeparator: ByteSlice?
     var fixedKey: ByteSlice?
@@ -35,7 +35,7 @@ package struct RecordMaker: Sendable {
         var key = fixedKey
         var value = line
         if isText {
-            try RecordMaker.checkEncoding(line)
+            try InputRecordParser.checkEncoding(line)
             if line.count > 0, line[line.count - 1] == 13 { value = line.prefix(line.count - 1) }
         }
         if let keySeparator, let range = value.firstRange(of: keySeparator) {
@@ -59,13 +59,13 @@ package struct RecordMaker: Sendable {
         throw Failure("the text is not UTF-8\(position), but perhaps Windows-1252 or Latin-1; save the file as UTF-8")
     }
 
-    /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so that the output of
-    /// `consume -o json` can be read. A value that is no string is stored as JSON text.
+    /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so that the
+    /// output of `consume -o json` can be read. A value that is no string is stored as JSON text.
     private func fromJson(_ source: ByteSlice) throws -> ProducerRecord? {
         // Concatenated files may have a byte order mark in the middle.
         let line = source.prefix(3).array == [0xef, 0xbb, 0xbf] ? source.dropFirst(3) : source
         if line.array.allSatisfy({ $0 == 0x20 || $0 == 0x09 || $0 == 0x0d }) { return nil }
-        try RecordMaker.checkEncoding(line)
+        try InputRecordParser.checkEncoding(line)
         if line.array.first(where: { $0 > 0x20 }) == UInt8(ascii: "[") {
             throw Failure("expected a JSON object, not an array; `jq -c '.[]'` prints each object on its own line")
         }
@@ -81,14 +81,14 @@ package struct RecordMaker: Sendable {
         var record = ProducerRecord(partition: nil, key: nil, value: nil, headers: headers, timestamp: nil)
         for field in fields {
             switch field.name {
-            case "key": record.key = bytes(field.value, line[field.source])
-            case "value": record.value = bytes(field.value, line[field.source])
+            case "key": record.key = bytes(field.value, source: line[field.source])
+            case "value": record.value = bytes(field.value, source: line[field.source])
             case "key_base64": record.key = try base64(field.value)
             case "value_base64": record.value = try base64(field.value)
             case "partition" where !ignoresPartition:
-                record.partition = try number(field.value, field.name).map { Int32(clamping: $0) }
-            case "timestamp": record.timestamp = try number(field.value, field.name).map(jsonTimestamp)
-            case "headers": record.headers += try jsonHeaders(field.value, line)
+                record.partition = try number(field.value, name: field.name).map { Int32(clamping: $0) }
+            case "timestamp": record.timestamp = try number(field.value, name: field.name).map(jsonTimestamp)
+            case "headers": record.headers += try jsonHeaders(field.value, line: line)
             default: break
             }
         }
@@ -101,17 +101,18 @@ package struct RecordMaker: Sendable {
 
     private func jsonTimestamp(_ milliseconds: Int64) -> Timestamp {
         let time = Timestamp(milliseconds: milliseconds)
-        if timestamp == nil, RecordMaker.probableSeconds.contains(milliseconds),
-            !RecordMaker.hasWarnedOfSeconds.exchange(true, ordering: .relaxed)
+        if timestamp == nil, InputRecordParser.probableSeconds.contains(milliseconds),
+            !InputRecordParser.hasWarnedOfSeconds.exchange(true, ordering: .relaxed)
         {
             Diagnostics.print(
                 "martlet: warning: the timestamp \(milliseconds) looks like seconds, but JSON timestamps are milliseconds. The record is"
-                    + " dated \(TimeExpression.text(time)), so retention may delete it at once; multiply the timestamps by 1000")
+                    + " dated \(TimeExpression.text(time)), so retention may delete it at once; multiply the timestamps by 1000"
+            )
         }
         return time
     }
 
-    private func bytes(_ value: JsonValue, _ source: ByteSlice) -> ByteSlice? {
+    private func bytes(_ value: JsonValue, source: ByteSlice) -> ByteSlice? {
         switch value {
         case .null: nil
         case .string(let bytes): ByteSlice(bytes)
@@ -119,7 +120,7 @@ package struct RecordMaker: Sendable {
         }
     }
 
-    private func number(_ value: JsonValue, _ name: String) throws -> Int64? {
+    private func number(_ value: JsonValue, name: String) throws -> Int64? {
         if case .null = value { return nil }
         guard let number = value.integer else { throw Failure("'\(name)' must be a whole number") }
         return number
@@ -135,11 +136,11 @@ package struct RecordMaker: Sendable {
     }
 
     /// Parses `[{"key":…,"value":…}]` or `{"name":"value"}`.
-    private func jsonHeaders(_ value: JsonValue, _ line: ByteSlice) throws -> [RecordHeader] {
+    private func jsonHeaders(_ value: JsonValue, line: ByteSlice) throws -> [RecordHeader] {
         switch value {
         case .null: return []
         case .object(let fields):
-            return fields.map { RecordHeader(key: $0.name, value: bytes($0.value, line[$0.source])) }
+            return fields.map { RecordHeader(key: $0.name, value: bytes($0.value, source: line[$0.source])) }
         case .array(let items):
             return try items.map { item in
                 guard case .object(let fields) = item,
@@ -149,7 +150,7 @@ package struct RecordMaker: Sendable {
                     return RecordHeader(key: name, value: try base64(encoded.value))
                 }
                 let content = fields.first { $0.name == "value" }
-                return RecordHeader(key: name, value: content.flatMap { bytes($0.value, line[$0.source]) })
+                return RecordHeader(key: name, value: content.flatMap { bytes($0.value, source: line[$0.source]) })
             }
         default: throw Failure("'headers' must be an array or an object")
         }

@@ -9,100 +9,115 @@ import Records
 
 extension ProduceCommand {
     package static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", "The topic, instead of the first argument."),
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, instead of the first argument."),
         OptionSpec("-P", "No effect. Accepted for command lines of kcat."),
-        OptionSpec("-K", "--key-separator", value: "SEP", "Split each line into key and value at SEP; \\t and \\xHH work."),
-        OptionSpec("--input", "-I", value: "KIND", choices: ["lines", "json"], "Input format: lines (default) or json."),
-        OptionSpec("--lines", value: "FILE", "Write a record for each line of a file. May be repeated."),
-        OptionSpec("-l", "--file", value: "FILE", "Write a file as one record. May be repeated."),
+        OptionSpec(
+            "-K", "--key-separator", value: "SEP",
+            help: "Split each line into key and value at SEP; \\t and \\xHH work."),
+        OptionSpec(
+            "--input", "-I", value: "KIND", choices: ["lines", "json"], help: "Input format: lines (default) or json."),
+        OptionSpec("--lines", value: "FILE", help: "Write a record for each line of a file. May be repeated."),
+        OptionSpec("-l", "--file", value: "FILE", help: "Write a file as one record. May be repeated."),
         OptionSpec("--text", "Read text: remove byte order mark and carriage returns, convert UTF-16 to UTF-8."),
-        OptionSpec("-D", "--delimiter", value: "CHAR", "End lines at this byte. Default: \\n."),
-        OptionSpec("-k", "--key", value: "KEY", "Set the key of all records."),
-        OptionSpec("-p", "--partition", value: "N", "Write all records to this partition."),
+        OptionSpec("-D", "--delimiter", value: "CHAR", help: "End lines at this byte. Default: \\n."),
+        OptionSpec("-k", "--key", value: "KEY", help: "Set the key of all records."),
+        OptionSpec("-p", "--partition", value: "N", help: "Write all records to this partition."),
         OptionSpec("--ignore-partition", "Choose partitions by key, and ignore those in the JSON."),
         OptionSpec(
-            "-H", "--header", value: "K=V", "Add a header to all records; also K:V, or K for null. May be repeated."),
-        OptionSpec("--delay", value: "TIME", "Let the records appear after this time, such as 30s or 2h."),
-        OptionSpec("--deliver-at", value: "TIME", "Let the records appear at this time, such as 2026-11-21T09:41:25Z."),
+            "-H", "--header", value: "K=V",
+            help: "Add a header to all records; also K:V, or K for null. May be repeated."),
+        OptionSpec("--delay", value: "TIME", help: "Let the records appear after this time, such as 30s or 2h."),
+        OptionSpec(
+            "--deliver-at", value: "TIME", help: "Let the records appear at this time, such as 2026-11-21T09:41:25Z."),
         OptionSpec("-Z", "--tombstone", "Write empty values as null."),
         OptionSpec(
             "--acks", "-a", "--request-required-acks", value: "ACKS", choices: ["0", "1", "all"],
-            "Acknowledgements: 0, 1 or all (default)."),
+            help: "Acknowledgements: 0, 1 or all (default)."),
         OptionSpec(
             "-z", "--compression", "--compression-codec", value: "CODEC",
-            choices: ["none", "gzip", "snappy", "lz4", "zstd"], "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
-        OptionSpec("--compression-level", value: "N", "Compression level of the codec."),
-        OptionSpec("--batch-size", value: "BYTES", "Limit of a batch before compression. Default: 524288."),
-        OptionSpec("--linger", value: "TIME", "Time that a batch waits for more records. Default: 5ms."),
+            choices: ["none", "gzip", "snappy", "lz4", "zstd"],
+            help: "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
+        OptionSpec("--compression-level", value: "N", help: "Compression level of the codec."),
+        OptionSpec("--batch-size", value: "BYTES", help: "Limit of a batch before compression. Default: 524288."),
+        OptionSpec("--linger", value: "TIME", help: "Time that a batch waits for more records. Default: 5ms."),
         OptionSpec("--idempotent", "Fail if the broker provides no producer id."),
         OptionSpec("--no-idempotence", "Write without a producer id."),
         OptionSpec(
             "--transactional-id", value: "ID",
-            "Write all records or none: they count when the input has ended. Another producer with this id is fenced."),
-        OptionSpec("--commit-every", value: "N", "Commit after each N records of a transaction, and continue."),
-        OptionSpec("--timestamp", value: "TIME", "Set the timestamp of all records."),
+            help:
+                "Write all records or none: they count when the input has ended. Another producer with this id is fenced."
+        ),
+        OptionSpec("--commit-every", value: "N", help: "Commit after each N records of a transaction, and continue."),
+        OptionSpec("--timestamp", value: "TIME", help: "Set the timestamp of all records."),
         OptionSpec(
             "--reader-property", "--producer-property", value: "KEY=VALUE",
-            "Same as -X, with the names of Kafka's console producer."),
-        OptionSpec("--report", value: "FORMAT", "Print this for each stored record: %t %p %o %T %D."),
+            help: "Same as -X, with the names of Kafka's console producer."),
+        OptionSpec("--report", value: "FORMAT", help: "Print this for each stored record: %t %p %o %T %D."),
     ]
 }
 
 extension Arguments {
-    package func recordMaker() throws -> RecordMaker {
-        var maker = RecordMaker()
+    package func recordParser() throws -> InputRecordParser {
+        var parser = InputRecordParser()
         let properties = try properties()
-        maker.keySeparator = try value("-K").map { try RecordFormat.bytes($0) }
-        if maker.keySeparator == nil, properties["parse.key"] == "true" {
+        parser.keySeparator = try value("-K").map { try RecordFormat.bytes($0) }
+        if parser.keySeparator == nil, properties["parse.key"] == "true" {
             // The default of Kafka's console producer.
-            maker.keySeparator = try RecordFormat.bytes(properties["key.separator"] ?? "\t")
+            parser.keySeparator = try RecordFormat.bytes(properties["key.separator"] ?? "\t")
         }
-        if maker.keySeparator?.isEmpty == true { throw UsageError(description: "-K needs at least one byte") }
-        maker.fixedKey = value("-k").map { ByteSlice($0.utf8) }
-        maker.partition = try int("--partition", in: 0...Int(Int32.max)).map { Int32(clamping: $0) }
-        maker.ignoresPartition = has("--ignore-partition")
-        maker.emptyIsNull = has("-Z")
-        maker.isText = has("--text")
-        maker.headers = try all("-H").map(Arguments.header) + delayHeaders()
+        if parser.keySeparator?.isEmpty == true { throw UsageError(description: "-K needs at least one byte") }
+        parser.fixedKey = value("-k").map { ByteSlice($0.utf8) }
+        parser.partition = try int("--partition", in: 0...Int(Int32.max)).map { Int32(clamping: $0) }
+        parser.ignoresPartition = has("--ignore-partition")
+        parser.emptyIsNull = has("-Z")
+        parser.isText = has("--text")
+        parser.headers = try all("-H").map(Arguments.header) + delayHeaders()
         switch value("--input") {
         case nil, "lines": break
-        case "json": maker.readsJson = true
+        case "json": parser.readsJson = true
         case let other?: throw UsageError(description: "--input \(other): expected lines or json")
         }
         if let text = value("--timestamp") {
             guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
-                throw UsageError(description: "--timestamp \(text): expected a time such as 2026-11-21T09:41:25Z or -1h")
+                throw UsageError(
+                    description: "--timestamp \(text): expected a time such as 2026-11-21T09:41:25Z or -1h")
             }
-            maker.timestamp = time
+            parser.timestamp = time
         }
-        return maker
+        return parser
     }
 
     private func delayHeaders() throws -> [RecordHeader] {
         if let text = value("--delay") {
-            guard !has("--deliver-at") else { throw UsageError(description: "--delay and --deliver-at exclude each other") }
-            // A plain number is milliseconds in the header, but no option of a command has that unit by itself.
+            guard !has("--deliver-at") else {
+                throw UsageError(description: "--delay and --deliver-at exclude each other")
+            }
+            // The header treats a bare number as milliseconds, but the option requires an explicit unit.
             guard text == "0" || Int64(text) == nil, RecordDelay.milliseconds(text) != nil else {
-                throw UsageError(description: "--delay \(text): expected a time with its unit, such as 500ms, 30s or 2h, or level3")
+                throw UsageError(
+                    description: "--delay \(text): expected a time with its unit, such as 500ms, 30s or 2h, or level3")
             }
             return [RecordHeader(key: RecordDelay.delayHeader, value: ByteSlice(text.utf8))]
         }
         guard let text = value("--deliver-at") else { return [] }
         guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
             throw UsageError(
-                description: "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
+                description:
+                    "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
         }
         return [RecordHeader(key: RecordDelay.timeHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
     }
 
-    /// Parses a header. As in kcat, `a:b=c` has the name `a:b`. Without an equals sign, a colon separates name and value.
+    /// Parses a header. As in kcat, `a:b=c` has the name `a:b`. Without an equals sign, a colon separates name and
+    /// value.
     private static func header(_ text: String) throws(UsageError) -> RecordHeader {
         let separator = text.firstIndex(of: "=") ?? text.firstIndex(of: ":")
         guard separator != text.startIndex, !text.isEmpty else {
             throw UsageError(description: "-H \(text): expected key=value or key:value")
         }
         guard let separator else { return RecordHeader(key: text, value: nil) }
-        return RecordHeader(key: String(text[..<separator]), value: ByteSlice(text[text.index(after: separator)...].utf8))
+        return RecordHeader(
+            key: String(text[..<separator]), value: ByteSlice(text[text.index(after: separator)...].utf8))
     }
 
     /// Returns the byte that ends a line.
@@ -120,8 +135,11 @@ extension Arguments {
         settings.compression = try Arguments.codec(value("-z") ?? properties["compression.type"] ?? "none")
         settings.compressionLevel = try int("--compression-level", in: -131_072...22)
         settings.batchBytes =
-            try int("--batch-size", in: 1...(1 << 30)) ?? number("batch.size", properties, in: 1...(1 << 30)) ?? 512 << 10
-        let linger = try number("linger.ms", properties, in: 0...Int(Int32.max)).map { Duration.milliseconds($0) }
+            try int("--batch-size", in: 1...(1 << 30)) ?? number(
+                "batch.size", properties: properties, in: 1...(1 << 30)) ?? 512 << 10
+        let linger = try number("linger.ms", properties: properties, in: 0...Int(Int32.max)).map {
+            Duration.milliseconds($0)
+        }
         settings.linger = try duration("--linger") ?? linger ?? settings.linger
         if has("--idempotent") {
             guard settings.acks == -1 else { throw UsageError(description: "--idempotent needs --acks all") }
@@ -139,7 +157,7 @@ extension Arguments {
         } else if has("--commit-every") {
             throw UsageError(description: "--commit-every needs --transactional-id")
         }
-        if let timeout = try number("transaction.timeout.ms", properties, in: 1...Int(Int32.max)) {
+        if let timeout = try number("transaction.timeout.ms", properties: properties, in: 1...Int(Int32.max)) {
             settings.transactionTimeout = .milliseconds(timeout)
         }
         return settings

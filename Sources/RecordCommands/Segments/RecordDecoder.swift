@@ -1,5 +1,5 @@
-// Decodes the records of internal topics to the JSON of Kafka's tools. The name of the partition directory determines the topic.
-// Records of other topics are not decoded.
+// Decodes the records of internal topics to the JSON of Kafka's tools. The name of the partition directory determines
+// the topic. Records of other topics are not decoded.
 
 import Basics
 import Bytes
@@ -13,12 +13,12 @@ enum RecordDecoder {
     case coordinator(keys: [any RecordKeyMessage.Type])
 
     /// Makes the decoder for a partition directory such as `__consumer_offsets-3`. Returns nil for topics of users.
-    init?(folder: Substring) {
-        guard let dash = folder.lastIndex(of: "-") else { return nil }
+    init?(directory: Substring) {
+        guard let dash = directory.lastIndex(of: "-") else { return nil }
         let all = Messages.all.compactMap { $0 as? any RecordKeyMessage.Type }
         let ofTransactions: [any RecordKeyMessage.Type] = [TransactionLogKey.self]
         let ofShares: [any RecordKeyMessage.Type] = [ShareSnapshotKey.self, ShareUpdateKey.self]
-        switch folder[..<dash] {
+        switch directory[..<dash] {
         case "__cluster_metadata": self = .metadata
         case "__transaction_state": self = .coordinator(keys: ofTransactions)
         case "__share_group_state": self = .coordinator(keys: ofShares)
@@ -33,7 +33,7 @@ enum RecordDecoder {
     func read(_ record: Record) throws -> (key: Json?, value: Json?) {
         switch self {
         case .metadata: (nil, try record.value.map(RecordDecoder.metadataRecord))
-        case .coordinator(let keys): try RecordDecoder.coordinatorRecord(record, keys)
+        case .coordinator(let keys): try RecordDecoder.coordinatorRecord(record, keys: keys)
         }
     }
 
@@ -47,7 +47,7 @@ enum RecordDecoder {
     }
 
     private static func coordinatorRecord(
-        _ record: Record, _ keys: [any RecordKeyMessage.Type]
+        _ record: Record, keys: [any RecordKeyMessage.Type]
     ) throws -> (key: Json?, value: Json?) {
         guard let bytes = record.key else { return (nil, record.value.map { .string(Base64.encode($0.array)) }) }
         let number = try RecordKey.type(of: bytes)
@@ -55,17 +55,17 @@ enum RecordDecoder {
             // A newer coordinator has written the record: only the type number is known.
             return (.object([("type", .string("\(number)"))]), record.value.map { .string(Base64.encode($0.array)) })
         }
-        return try (key(type, bytes), record.value.map { try value(type, $0) })
+        return try (key(type, bytes: bytes), record.value.map { try value(type, bytes: $0) })
     }
 
-    private static func key<Key: RecordKeyMessage>(_ type: Key.Type, _ bytes: ByteSlice) throws -> Json {
+    private static func key<Key: RecordKeyMessage>(_ type: Key.Type, bytes: ByteSlice) throws -> Json {
         let key = try Key(decodingKey: bytes)
         return .object([
             ("type", .string("\(Key.recordType)")), ("data", Json(key.dump(version: Key.versions.upperBound))),
         ])
     }
 
-    private static func value<Key: RecordKeyMessage>(_ type: Key.Type, _ bytes: ByteSlice) throws -> Json {
+    private static func value<Key: RecordKeyMessage>(_ type: Key.Type, bytes: ByteSlice) throws -> Json {
         let value = try Key.Value(decodingValue: bytes)
         let version = bytes.load(Int16.self, at: 0)
         var dump = value.dump(version: version)
@@ -131,9 +131,9 @@ extension FieldDump {
         }
     }
 
-    fileprivate func replacing(_ name: String, _ change: (FieldValue) -> FieldValue) -> FieldDump {
+    fileprivate func replacing(_ name: String, change: (FieldValue) -> FieldValue) -> FieldDump {
         var changed = FieldDump()
-        for entry in entries { changed.add(entry.name, entry.name == name ? change(entry.value) : entry.value) }
+        for entry in entries { changed.add(entry.name, value: entry.name == name ? change(entry.value) : entry.value) }
         return changed
     }
 }
@@ -141,7 +141,9 @@ extension FieldDump {
 extension FieldValue {
     /// Returns the name for a number, or the number if there is no name.
     fileprivate func named(_ names: [String]) -> FieldValue {
-        guard case .integer(let number) = self, let index = Int(exactly: number), names.indices.contains(index) else { return self }
+        guard case .integer(let number) = self, let index = Int(exactly: number), names.indices.contains(index) else {
+            return self
+        }
         return .text(names[index])
     }
 
@@ -164,7 +166,7 @@ extension Json {
         case .null: self = .null
         case .bool(let value): self = .bool(value)
         case .integer(let value): self = .int(value)
-        case .double(let value): self = .number(value.inKafkaTools)
+        case .double(let value): self = .number(value.javaDescription)
         case .text(let text): self = .string(text)
         case .uuid(let id): self = .string("\(id)")
         case .bytes(let bytes), .records(let bytes): self = .string(Base64.encode(bytes.array))
@@ -176,7 +178,7 @@ extension Json {
 
 extension Double {
     /// The number as Java prints it: with an exponent if it is at least 10^7 or below 10^-3.
-    fileprivate var inKafkaTools: String {
+    fileprivate var javaDescription: String {
         guard isFinite, self != 0, magnitude >= 1e7 || magnitude < 1e-3 else { return "\(self)" }
         let parts = "\(magnitude)".split(separator: "e")
         let halves = parts[0].split(separator: ".")

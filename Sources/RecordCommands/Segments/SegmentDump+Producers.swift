@@ -18,7 +18,7 @@ extension SegmentDump {
                 ])
             }
         } catch let error as DecodeError {
-            try fault("\(error)")
+            try reportProblem("\(error)")
         }
     }
 
@@ -27,14 +27,14 @@ extension SegmentDump {
         if !json { try output.write("Dumping \(path)\n") }
         do {
             for (id, producer) in try ProducerSnapshot.decode(bytes).producers.sorted(by: { $0.key < $1.key }) {
-                try show(id, producer)
+                try show(id, producer: producer)
             }
         } catch let error as DecodeError {
-            try fault("\(error)")
+            try reportProblem("\(error)")
         }
     }
 
-    private func show(_ id: Int64, _ producer: ProducerStates.Producer) throws {
+    private func show(_ id: Int64, producer: ProducerStates.Producer) throws {
         let start = producer.transactionStart
         var fields: [(String, Json)] = [
             ("producerId", .int(id)), ("producerEpoch", .int(producer.epoch)),

@@ -1,7 +1,7 @@
 // `martlet offsets --segment FILE`: prints and verifies a log file in the format of kafka-dump-log.
 //
-// The command checks each batch of a .log file or metadata snapshot as the recovery does. It compares an index with the .log file
-// next to it. The exit code is 1 if there are problems. The command only reads, so a broker may be running.
+// The command checks each batch of a .log file or metadata snapshot as the recovery does. It compares an index with the
+// .log file next to it. The exit code is 1 if there are problems. The command only reads, so a broker may be running.
 
 import Basics
 import Bytes
@@ -23,19 +23,19 @@ package struct SegmentDump {
     let json: Bool
     let output = Output()
     private let fileSystem = RealFileSystem()
-    private var faultCount = 0
+    private var problemCount = 0
 
     package init(path: String, showsRecords: Bool, json: Bool) {
         self.path = path
-        decoder = path.split(separator: "/").dropLast().last.flatMap { RecordDecoder(folder: $0) }
+        decoder = path.split(separator: "/").dropLast().last.flatMap { RecordDecoder(directory: $0) }
         self.showsRecords = showsRecords
         self.json = json
     }
 
     package mutating func run() throws -> Int32 {
         try output.flushing { try dump() }
-        if faultCount > 0 { Diagnostics.print("martlet offsets: \(path): \(faultCount) problems") }
-        return faultCount == 0 ? 0 : Failure.Code.failure.rawValue
+        if problemCount > 0 { Diagnostics.print("martlet offsets: \(path): \(problemCount) problems") }
+        return problemCount == 0 ? 0 : Failure.Code.failure.rawValue
     }
 
     private mutating func dump() throws {
@@ -63,8 +63,8 @@ package struct SegmentDump {
         return suffixes.first { name.hasSuffix($0) }.map { String(name.dropLast($0.count)) } ?? name
     }
 
-    mutating func fault(_ text: String) throws {
-        faultCount += 1
+    mutating func reportProblem(_ text: String) throws {
+        problemCount += 1
         try write([("fault", .string(text))])
     }
 
@@ -88,7 +88,7 @@ package struct SegmentDump {
     // MARK: Batches
 
     private mutating func dumpLog(_ base: Offset) throws {
-        let file = try fileSystem.open(path, .read)
+        let file = try fileSystem.open(path, mode: .read)
         let size = try file.size()
         if !json { try output.write("Dumping \(path)\nLog starting offset: \(base)\n") }
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
@@ -97,7 +97,7 @@ package struct SegmentDump {
             try show(batch, at: position)
             position = scanner.position
         }
-        if let found = scanner.cause { try fault("at position \(scanner.position) of \(size): \(found)") }
+        if let found = scanner.cause { try reportProblem("at position \(scanner.position) of \(size): \(found)") }
     }
 
     private mutating func show(_ batch: RecordBatch, at position: Int) throws {
@@ -119,15 +119,15 @@ package struct SegmentDump {
         do {
             var reader = try RecordReader(batch, expansionLimit: SegmentDump.expansionLimit)
             let marker = TransactionMarker(batch)
-            while let record = try reader.next() { try show(record, batch, marker) }
+            while let record = try reader.next() { try show(record, batch: batch, marker: marker) }
         } catch {
-            try fault("batch at position \(position): \(error)")
+            try reportProblem("batch at position \(position): \(error)")
         }
     }
 
     // MARK: Records
 
-    private mutating func show(_ record: Record, _ batch: RecordBatch, _ marker: TransactionMarker?) throws {
+    private mutating func show(_ record: Record, batch: RecordBatch, marker: TransactionMarker?) throws {
         let header = batch.header
         let sequence = BatchHeader.sequence(header.baseSequence, advancedBy: record.offsetDelta)
         var fields: [(String, Json)] = [
@@ -137,7 +137,9 @@ package struct SegmentDump {
             ("sequence", .int(sequence)),
         ]
         if json {
-            let headers = record.headers.map { Json.object([("key", .string($0.key))] + content("value", $0.value)) }
+            let headers = record.headers.map {
+                Json.object([("key", .string($0.key))] + content("value", bytes: $0.value))
+            }
             fields.append(("headerKeys", .array(headers)))
         } else {
             fields.append(("headerKeys", .string("[\(record.headers.map(\.key).joined(separator: ","))]")))
@@ -157,7 +159,7 @@ package struct SegmentDump {
             }
             return json ? plain(record) + [("decoded", .object(decoded))] : decoded
         } catch {
-            try fault("record at offset \(record.offset): \(error)")
+            try reportProblem("record at offset \(record.offset): \(error)")
             return plain(record)
         }
     }
@@ -170,13 +172,13 @@ package struct SegmentDump {
     }
 
     private func plain(_ record: Record) -> [(String, Json)] {
-        if json { return content("key", record.key) + content("payload", record.value) }
+        if json { return content("key", bytes: record.key) + content("payload", bytes: record.value) }
         return (record.key.map { [("key", .string($0.string))] } ?? [])
             + (record.value.map { [("payload", .string($0.string))] } ?? [])
     }
 
     /// Returns text as a string. Other bytes become base64 under another name, so that the two cannot be confused.
-    private func content(_ name: String, _ bytes: ByteSlice?) -> [(String, Json)] {
+    private func content(_ name: String, bytes: ByteSlice?) -> [(String, Json)] {
         guard let bytes else { return [(name, .null)] }
         guard let text = bytes.validString else { return [(name + "Base64", .string(Base64.encode(bytes.array)))] }
         return [(name, .string(text))]
@@ -186,9 +188,9 @@ package struct SegmentDump {
 
     /// Returns the positions and headers of the batches in the .log file next to the index.
     private func batches(_ base: Offset) throws -> [(position: Int, header: BatchHeader)] {
-        let name = SegmentFiles.name(base, .log)
-        let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
-        let file = try fileSystem.open(folder + name, .read)
+        let name = SegmentFiles.name(base, kind: .log)
+        let directory = path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
+        let file = try fileSystem.open(directory + name, mode: .read)
         var scanner = SegmentScanner(file, offset: base, fileSize: try file.size())
         var found: [(position: Int, header: BatchHeader)] = []
         var position = 0
@@ -200,7 +202,7 @@ package struct SegmentDump {
     }
 
     func content() throws -> ByteSlice {
-        let file = try fileSystem.open(path, .read)
+        let file = try fileSystem.open(path, mode: .read)
         return try file.read(at: 0, count: try file.size())
     }
 
@@ -214,14 +216,15 @@ package struct SegmentDump {
             let offset = base + Int64(entry.relativeOffset)
             try write([("offset", .int(offset.rawValue)), ("position", .int(entry.position))])
             guard let header = byPosition[Int(entry.position)] else {
-                try fault("no batch begins at position \(entry.position)")
+                try reportProblem("no batch begins at position \(entry.position)")
                 continue
             }
             if header.lastOffset != offset {
-                try fault("the batch at position \(entry.position) ends at \(header.lastOffset), not at \(offset)")
+                try reportProblem(
+                    "the batch at position \(entry.position) ends at \(header.lastOffset), not at \(offset)")
             }
         }
-        try checkRest(bytes, used: index.entries.count * OffsetIndex.entrySize)
+        try checkTrailingBytes(bytes, used: index.entries.count * OffsetIndex.entrySize)
     }
 
     private mutating func dumpTimes(_ base: Offset) throws {
@@ -240,20 +243,21 @@ package struct SegmentDump {
                 count += 1
             }
             guard count > 0, batches[count - 1].header.lastOffset >= offset else {
-                try fault("no batch holds offset \(offset)")
+                try reportProblem("no batch holds offset \(offset)")
                 continue
             }
             if greatest > entry.timestamp {
-                try fault("up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
+                try reportProblem(
+                    "up to offset \(offset) the greatest timestamp is \(greatest), not \(entry.timestamp)")
             }
         }
-        try checkRest(bytes, used: index.entries.count * TimeIndex.entrySize)
+        try checkTrailingBytes(bytes, used: index.entries.count * TimeIndex.entrySize)
     }
 
     /// Checks the bytes after the entries. Kafka leaves zeros in the index of an active segment.
-    private mutating func checkRest(_ bytes: ByteSlice, used: Int) throws {
+    private mutating func checkTrailingBytes(_ bytes: ByteSlice, used: Int) throws {
         let rest = bytes.dropFirst(used).array
         guard !rest.allSatisfy({ $0 == 0 }) else { return }
-        try fault("the entries from byte \(used) on are out of order or incomplete")
+        try reportProblem("the entries from byte \(used) on are out of order or incomplete")
     }
 }

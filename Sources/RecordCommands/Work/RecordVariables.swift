@@ -1,4 +1,4 @@
-// A record as environment variables of the program that processes it.
+// Exposes a record's metadata as environment variables for the `martlet work --exec` child process.
 
 import Basics
 import Bytes
@@ -7,10 +7,10 @@ import Records
 
 enum RecordVariables {
     static let prefix = "RECORD_"
-    /// Limit of a key or header. Linux starts no program with a variable of more than 128 KiB.
-    private static let valueMax = 32 << 10
+    /// The size limit of a key or header. On Linux, exec fails if a variable exceeds 128 KiB.
+    private static let maxValue = 32 << 10
     /// Limit of all headers, which share the space with the other variables of the process.
-    private static let headersMax = 256 << 10
+    private static let maxHeaders = 256 << 10
 
     /// Returns the variables in the form NAME=VALUE.
     static func all(_ item: AcquiredRecords.Item, of partition: TopicPartition) -> [[UInt8]] {
@@ -19,10 +19,11 @@ enum RecordVariables {
             ("TOPIC", partition.topic), ("PARTITION", "\(partition.partition)"), ("OFFSET", "\(record.offset)"),
             ("TIMESTAMP", "\(record.timestamp)"), ("DELIVERY_COUNT", "\(item.deliveryCount)"),
         ].map { Array("\(prefix)\($0)=\($1)".utf8) }
-        if let key = record.key.flatMap({ variable("KEY", $0) }) { variables.append(key) }
-        var rest = headersMax
+        if let key = record.key.flatMap({ variable("KEY", value: $0) }) { variables.append(key) }
+        var rest = maxHeaders
         for header in record.headers {
-            guard let value = header.value, let variable = variable("HEADER_" + name(header.key), value), variable.count <= rest
+            guard let value = header.value, let variable = variable("HEADER_" + name(header.key), value: value),
+                variable.count <= rest
             else {
                 continue
             }
@@ -32,9 +33,9 @@ enum RecordVariables {
         return variables
     }
 
-    private static func variable(_ name: String, _ value: ByteSlice) -> [UInt8]? {
+    private static func variable(_ name: String, value: ByteSlice) -> [UInt8]? {
         let bytes = value.array
-        guard name.utf8.count + bytes.count <= valueMax, !bytes.contains(0) else { return nil }
+        guard name.utf8.count + bytes.count <= maxValue, !bytes.contains(0) else { return nil }
         return Array("\(prefix)\(name)=".utf8) + bytes
     }
 

@@ -6,8 +6,8 @@ package import CommandKit
 import Reactor
 
 package enum WorkCommand {
-    /// The exit code with which a program says that nobody can process the record: EX_DATAERR of sysexits.h.
-    static let rejection: Int32 = 65
+    /// The exit code with which a child process rejects a record as unprocessable (EX_DATAERR in sysexits.h).
+    static let rejectExitCode: Int32 = 65
 
     package static let spec = CommandSpec(
         name: "work", summary: "Process records of a work queue, each by one worker.", arguments: "TOPIC…",
@@ -34,23 +34,33 @@ package enum WorkCommand {
             ("martlet work mails -g senders --exec 'sendmail -t'", "send each record as a mail"),
             ("martlet work queue.jobs --exec ./job", "work on the queue jobs of martlet queue"),
             ("martlet work images -g thumbs --exec ./resize --parallel 4", "work on four records at once"),
-            ("martlet work jobs -g workers --from-beginning -n 10", "print ten records that no other worker has, and finish them"),
+            (
+                "martlet work jobs -g workers --from-beginning -n 10",
+                "print ten records that no other worker has, and finish them"
+            ),
         ],
         run: { try WorkJob($0).run() })
 
     private static let options = [
-        OptionSpec("-t", "--topic", value: "TOPIC", "A topic, like the argument. May be repeated."),
-        OptionSpec("-g", "-G", "--group", value: "GROUP", "The share group. A queue, such as queue.jobs, has its own."),
-        OptionSpec("--exec", value: "COMMAND", "Run this command of the shell for each record."),
-        OptionSpec("--parallel", "-j", value: "N", "Number of commands that run at once. Default: 1."),
-        OptionSpec("--time-limit", value: "TIME", "End a command that runs longer. Its record is delivered again. Default: 1h."),
-        OptionSpec("--from-beginning", "Let a new group begin with the first record: sets its share.auto.offset.reset."),
-        OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", "Stop after N records."),
-        OptionSpec("--idle", value: "TIME", "Stop when there was no record for this time."),
-        OptionSpec("-f", "--format", value: "FORMAT", "Without --exec: print each record in this format. Default: %s\\n."),
-        OptionSpec("-K", "--key-separator", value: "SEP", "Without --exec: print the key and SEP before each value."),
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
+        OptionSpec(
+            "-g", "-G", "--group", value: "GROUP", help: "The share group. A queue, such as queue.jobs, has its own."),
+        OptionSpec("--exec", value: "COMMAND", help: "Run this command of the shell for each record."),
+        OptionSpec("--parallel", "-j", value: "N", help: "Number of commands that run at once. Default: 1."),
+        OptionSpec(
+            "--time-limit", value: "TIME",
+            help: "End a command that runs longer. Its record is delivered again. Default: 1h."),
+        OptionSpec(
+            "--from-beginning", "Let a new group begin with the first record: sets its share.auto.offset.reset."),
+        OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
+        OptionSpec("--idle", value: "TIME", help: "Stop when there was no record for this time."),
+        OptionSpec(
+            "-f", "--format", value: "FORMAT", help: "Without --exec: print each record in this format. Default: %s\\n."
+        ),
+        OptionSpec(
+            "-K", "--key-separator", value: "SEP", help: "Without --exec: print the key and SEP before each value."),
         OptionSpec(
             "-o", "--output", value: "FORMAT", choices: ["table", "json"],
-            "json prints the record as a line of JSON, or gives it to the command."),
+            help: "json prints the record as a line of JSON, or gives it to the command."),
     ]
 }

@@ -1,8 +1,8 @@
-// A run of `martlet work`. The event loop talks to the brokers, a thread for each running program waits for its end, and the main
-// thread decides what happens next.
+// Implements `martlet work`. The event loop runs the share consumer, one thread per child process waits for it to exit,
+// and the main thread handles events from both.
 //
-// Rule: a record is accepted only when its program has ended with 0, or when it was written to standard output. Whatever ends the
-// worker, all other records go to other workers.
+// Invariant: a record is accepted only after its child process exits with 0 or it was written to standard output.
+// However the worker stops, unfinished records are redelivered to other workers.
 
 import AdminClient
 import Basics
@@ -17,18 +17,18 @@ import WireProtocol
 package final class WorkJob {
     enum Event: Sendable {
         case consumer(ShareConsumer.Event)
-        /// The program of the job with this number has ended.
-        case ended(Int, ChildProcess.Ending)
-        /// The program of the job with this number has run for the whole time limit.
+        /// The job's child process has exited.
+        case ended(Int, ChildProcess.TerminationStatus)
+        /// The job's child process has reached the time limit.
         case overdue(Int)
-        /// The program of the job with this number was asked to end some time ago.
+        /// The job's grace period after SIGTERM has expired.
         case unresponsive(Int)
         /// The time of `--idle` may have passed without a record.
         case idle
         case stop
     }
 
-    /// A record that waits for its program, or whose program runs.
+    /// A record that is waiting for, or being processed by, a child process.
     private struct Job {
         var item: AcquiredRecords.Item
         var source: AcquiredRecords
@@ -36,8 +36,8 @@ package final class WorkJob {
         var isOverdue = false
     }
 
-    /// The time that a program has to end after SIGTERM. Its record stays locked meanwhile.
-    private static let endMax = Duration.seconds(5)
+    /// How long a child process has to exit after SIGTERM. Its record stays locked meanwhile.
+    private static let terminationGracePeriod = Duration.seconds(5)
 
     private let arguments: Arguments
     private let session: Session
@@ -48,20 +48,20 @@ package final class WorkJob {
     private let timeLimit: Duration
     private let idleTime: Duration?
     private let printer: RecordPrinter
-    private let events = WaitingQueue<Event, Never>()
+    private let events = BlockingQueue<Event, Never>()
     private var consumer: Confined<ShareConsumer>?
     private var waiting: [Job] = []
     private var running: [Int: Job] = [:]
     private var lastJobNumber = 0
     private var tally = WorkTally()
     private var isStopping = false
-    private var idle: IdleWatch?
-    /// Whether somebody was told what becomes of rejected records.
+    private var idle: IdleTimer?
+    /// Whether the one-time check for a missing dead-letter topic has run.
     private var hasWarnedOfDrops = false
     /// Why the worker ends early.
     private var failure: Failure?
 
-    /// With `queue` the job takes `count` records of that topic, and ends if they do not come.
+    /// With `queue`, consumes `count` records from that topic and stops early when idle.
     package init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
         self.arguments = arguments
         idleTime = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
@@ -74,17 +74,18 @@ package final class WorkJob {
         let isQueue = queue != nil || (topics.count == 1 && topics[0].hasPrefix(QueueReport.prefix))
         guard let group = arguments.value("-g") ?? (isQueue ? topics[0] : nil), !group.isEmpty else {
             throw UsageError(
-                description: "-g is missing: the name of the share group. Only a queue, such as queue.jobs, has its own")
+                description: "-g is missing: the name of the share group. Only a queue, such as queue.jobs, has its own"
+            )
         }
         var settings = ShareConsumerSettings(group: group, topics: topics)
         if command != nil {
-            // No record waits behind a program while another worker is free.
-            settings.recordsMax = min(parallel, count ?? parallel)
+            // Acquire only as many records as can run now, so none waits here while another worker is idle.
+            settings.maxRecords = min(parallel, count ?? parallel)
             settings.isExact = true
             settings.fetchesEagerly = true
-            settings.holdMax = timeLimit + WorkJob.endMax + .seconds(5)
+            settings.maxHold = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
         } else if let count {
-            settings.recordsMax = min(settings.recordsMax, count)
+            settings.maxRecords = min(settings.maxRecords, count)
             settings.isExact = true
         }
         self.settings = settings
@@ -95,7 +96,7 @@ package final class WorkJob {
         for topic in settings.topics { _ = try session.existingTopic(topic) }
         if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
         try begin()
-        idle = idleTime.map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
+        idle = idleTime.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
         printer.output.onBrokenPipe = { _ = try? self.close() }
         while !(isStopping && running.isEmpty) {
             for event in events.takeAll() { try handle(event) }
@@ -108,14 +109,14 @@ package final class WorkJob {
         if let failure { throw failure }
     }
 
-    /// The values of the group's settings; none if this user must not see them.
+    /// The group's settings; empty if the user may not describe them.
     private lazy var groupSettings: [String: String] = {
         let group = settings.group
         let entries: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.group(group), completion: $1) }
         return Dictionary((entries ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }
     }()
 
-    /// A group that has not read a topic yet passes over what is there.
+    /// Warns that a group new to a topic skips the existing records.
     private func warnOfEarlierRecords() {
         guard !session.isQuiet, groupSettings["share.auto.offset.reset"] == "latest" else { return }
         for (topic, count) in session.recordsBefore(group: settings.group, of: settings.topics) {
@@ -129,14 +130,16 @@ package final class WorkJob {
     private func beginAtStart() throws {
         let group = settings.group
         try session.admin {
-            $0.alterConfigs(.group(group), [ConfigChange("share.auto.offset.reset", .set, "earliest")], completion: $1)
+            $0.alterConfigs(
+                .group(group), changes: [ConfigChange("share.auto.offset.reset", operation: .set, value: "earliest")],
+                completion: $1)
         }
     }
 
     private func begin() throws {
         let events = events
         consumer = session.make { [settings] client in
-            let consumer = ShareConsumer(client, settings)
+            let consumer = ShareConsumer(client, settings: settings)
             consumer.onEvent = { events.put(.consumer($0)) }
             consumer.start()
             return consumer
@@ -148,7 +151,8 @@ package final class WorkJob {
     private func close() throws {
         guard let consumer else { return }
         self.consumer = nil
-        let (loop, timeout) = (session.loop, session.timeout)
+        let loop = session.loop
+        let timeout = session.timeout
         let closed = loop.wait { consumer.value.close(deadline: loop.now + timeout, completion: $0) }
         if case .failure(let error) = closed {
             session.printDiagnostic("martlet work: \(error); other workers may get these records again")
@@ -160,17 +164,19 @@ package final class WorkJob {
     private func handle(_ event: Event) throws {
         switch event {
         case .consumer(let event): try handle(event)
-        case .ended(let id, let ending): finish(id, ending)
+        case .ended(let id, let ending): finish(id, ending: ending)
         case .overdue(let id):
             running[id]?.isOverdue = true
             terminate(id)
         case .unresponsive(let id): running[id]?.program?.kill()
         case .idle:
             if !running.isEmpty || !waiting.isEmpty { idle?.recordArrived() }
-            if idle?.isOver() ?? false { stop() }
+            if idle?.hasExpired() ?? false { stop() }
         case .stop:
             guard isStopping else {
-                if !running.isEmpty { session.printDiagnostic("martlet work: waiting for \(running.count) running commands") }
+                if !running.isEmpty {
+                    session.printDiagnostic("martlet work: waiting for \(running.count) running commands")
+                }
                 return stop()
             }
             for id in running.keys { terminate(id) }
@@ -181,34 +187,36 @@ package final class WorkJob {
         switch event {
         case .records(let records): try accept(records)
         case .rejected(let partition, let offsets, let error):
-            report(partition, offsets, "\(error); other workers may get the record again")
+            report(partition, offsets: offsets, text: "\(error); other workers may get the record again")
         case .lost(let partition, let offsets):
-            report(partition, offsets, "the lock has ended, so that other workers may have the record")
-        case .retrying(let partition, let error): session.printDiagnostic("martlet work: \(partition): \(error); trying again")
+            report(partition, offsets: offsets, text: "the lock has ended, so that other workers may have the record")
+        case .retrying(let partition, let error):
+            session.printDiagnostic("martlet work: \(partition): \(error); trying again")
         case .failed(let error): stop(Failure(error))
         case .assigned: break
         }
     }
 
-    /// Asks a program to end, and kills it if it does not: it would keep its place for good.
+    /// Sends SIGTERM, then SIGKILL after the grace period, so a stuck process cannot hold its slot forever.
     private func terminate(_ id: Int) {
         running[id]?.program?.terminate()
-        let (events, loop) = (events, session.loop)
-        loop.post { _ = loop.schedule(at: loop.now + WorkJob.endMax) { events.put(.unresponsive(id)) } }
+        let events = events
+        let loop = session.loop
+        loop.post { _ = loop.schedule(at: loop.now + WorkJob.terminationGracePeriod) { events.put(.unresponsive(id)) } }
     }
 
-    private func report(_ partition: TopicPartition, _ offsets: [ClosedRange<Int64>], _ text: String) {
+    private func report(_ partition: TopicPartition, offsets: [ClosedRange<Int64>], text: String) {
         let names = offsets.map { $0.count == 1 ? "\($0.lowerBound)" : "\($0.lowerBound) to \($0.upperBound)" }
         tally.clear()
         session.printDiagnostic("martlet work: \(partition) offset \(names.joined(separator: ", ")): \(text)")
     }
 
-    /// Begins no more records. Those that wait go to other workers.
+    /// Stops starting new jobs and releases the waiting records.
     private func stop(_ failure: Failure? = nil) {
         self.failure = self.failure ?? failure
         isStopping = true
         setLimit(0)
-        for job in waiting { acknowledge(job.source, job.item.record.offset.rawValue, .release) }
+        for job in waiting { acknowledge(job.source, offset: job.item.record.offset.rawValue, type: .release) }
         waiting = []
     }
 
@@ -217,13 +225,13 @@ package final class WorkJob {
         session.loop.post { consumer?.value.setLimit(limit) }
     }
 
-    private func acknowledge(_ records: AcquiredRecords, _ offsets: ClosedRange<Int64>, _ type: AcknowledgementType) {
+    private func acknowledge(_ records: AcquiredRecords, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
         let consumer = consumer
-        session.loop.post { consumer?.value.acknowledge(records.id, offsets, type) }
+        session.loop.post { consumer?.value.acknowledge(records.id, offsets: offsets, type: type) }
     }
 
-    private func acknowledge(_ records: AcquiredRecords, _ offset: Int64, _ type: AcknowledgementType) {
-        acknowledge(records, offset...offset, type)
+    private func acknowledge(_ records: AcquiredRecords, offset: Int64, type: AcknowledgementType) {
+        acknowledge(records, offsets: offset...offset, type: type)
     }
 
     // MARK: Records
@@ -231,17 +239,18 @@ package final class WorkJob {
     private func accept(_ records: AcquiredRecords) throws {
         idle?.recordArrived()
         let content = records.read()
-        for gap in content.gaps { acknowledge(records, gap, .gap) }
+        for gap in content.gaps { acknowledge(records, offsets: gap, type: .gap) }
         for damage in content.damage {
-            report(records.partition, [damage.offsets], "\(damage.reason); rejected")
-            acknowledge(records, damage.offsets, .reject)
+            report(records.partition, offsets: [damage.offsets], text: "\(damage.reason); rejected")
+            acknowledge(records, offsets: damage.offsets, type: .reject)
         }
         guard !isStopping else {
-            for range in records.ranges { acknowledge(records, range.offsets, .release) }
+            for range in records.ranges { acknowledge(records, offsets: range.offsets, type: .release) }
             return
         }
         guard command == nil else {
-            return waiting += content.items.map { Job(item: $0, source: records) }
+            waiting += content.items.map { Job(item: $0, source: records) }
+            return
         }
         var printed: [ClosedRange<Int64>] = []
         for item in content.items where tally.accepted < count ?? .max {
@@ -255,14 +264,15 @@ package final class WorkJob {
             }
         }
         try printer.output.flush()
-        endAtCount()
-        for offsets in printed { acknowledge(records, offsets, .accept) }
+        enforceRecordLimit()
+        for offsets in printed { acknowledge(records, offsets: offsets, type: .accept) }
     }
 
-    /// Comes before the acknowledgements: they make room, and a record that is fetched beyond the count would lose a try.
-    private func endAtCount() {
+    /// Enforces `-n`. Must run before acknowledging, which frees fetch capacity: a record fetched beyond the limit
+    /// would waste a delivery attempt.
+    private func enforceRecordLimit() {
         guard let count else { return }
-        if tally.done >= count { stop() } else { setLimit(min(settings.recordsMax, count - tally.done)) }
+        if tally.done >= count { stop() } else { setLimit(min(settings.maxRecords, count - tally.done)) }
     }
 
     private func startPrograms() {
@@ -277,16 +287,18 @@ package final class WorkJob {
                 job.program = program
                 lastJobNumber += 1
                 running[lastJobNumber] = job
-                watch(program, lastJobNumber)
+                watch(program, id: lastJobNumber)
             } catch {
-                acknowledge(job.source, job.item.record.offset.rawValue, .release)
+                acknowledge(job.source, offset: job.item.record.offset.rawValue, type: .release)
                 stop(Failure("the command cannot be started: \(error)"))
             }
         }
     }
 
-    private func watch(_ program: ChildProcess, _ id: Int) {
-        let (events, loop, timeLimit) = (events, session.loop, timeLimit)
+    private func watch(_ program: ChildProcess, id: Int) {
+        let events = events
+        let loop = session.loop
+        let timeLimit = timeLimit
         loop.post {
             let timer = loop.schedule(at: loop.now + timeLimit) { events.put(.overdue(id)) }
             _ = Thread(name: "work", stackSize: 256 << 10) {
@@ -296,23 +308,25 @@ package final class WorkJob {
         }
     }
 
-    private func finish(_ id: Int, _ ending: ChildProcess.Ending) {
+    private func finish(_ id: Int, ending: ChildProcess.TerminationStatus) {
         guard let job = running.removeValue(forKey: id) else { return }
         idle?.recordArrived()
         let offset = job.item.record.offset.rawValue
         let type: AcknowledgementType
         switch ending {
         case .exited(0): type = .accept
-        case .exited(WorkCommand.rejection): type = .reject
+        case .exited(WorkCommand.rejectExitCode): type = .reject
         default: type = .release
         }
         tally.count(type)
-        if !isStopping { endAtCount() }
-        acknowledge(job.source, offset, type)
+        if !isStopping { enforceRecordLimit() }
+        acknowledge(job.source, offset: offset, type: type)
         if type != .accept {
-            let tries = "delivery \(job.item.deliveryCount)"
+            let attempt = "delivery \(job.item.deliveryCount)"
             let reason = job.isOverdue ? "ended after the time limit" : ending.text
-            report(job.source.partition, [offset...offset], "\(reason), \(type == .reject ? "rejected" : "released") (\(tries))")
+            report(
+                job.source.partition, offsets: [offset...offset],
+                text: "\(reason), \(type == .reject ? "rejected" : "released") (\(attempt))")
         }
         if type == .reject { warnOfDrops() }
         if type == .release { warnOfLastDelivery(job) }
@@ -321,13 +335,14 @@ package final class WorkJob {
         }
     }
 
-    /// Without a topic for dead letters, nobody sees a rejected record again.
+    /// Warns once that rejected records are dropped if the group has no dead-letter topic.
     private func warnOfDrops() {
         guard !hasWarnedOfDrops else { return }
         hasWarnedOfDrops = true
         guard groupSettings[DeadLetterTopic.nameKey] == "" else { return }
         session.printDiagnostic(
-            "group \(settings.group) has no topic for dead letters, so rejected records are dropped; \(letterAdvice)")
+            "group \(settings.group) has no topic for dead letters, so rejected records are dropped; \(deadLetterAdvice)"
+        )
     }
 
     private func warnOfLastDelivery(_ job: Job) {
@@ -337,17 +352,18 @@ package final class WorkJob {
         else { return }
         let offset = job.item.record.offset.rawValue
         report(
-            job.source.partition, [offset...offset],
-            "given up after \(job.item.deliveryCount) deliveries, and group \(settings.group) has no topic for dead letters; \(letterAdvice)"
+            job.source.partition, offsets: [offset...offset],
+            text:
+                "given up after \(job.item.deliveryCount) deliveries, and group \(settings.group) has no topic for dead letters; \(deadLetterAdvice)"
         )
     }
 
-    private var letterAdvice: String {
+    private var deadLetterAdvice: String {
         "give it one: martlet group set \(settings.group.shellWord) \(DeadLetterTopic.nameKey)=dlq.NAME"
     }
 }
 
-extension ChildProcess.Ending {
+extension ChildProcess.TerminationStatus {
     fileprivate var text: String {
         switch self {
         case .exited(let code): "exit code \(code)"

@@ -1,7 +1,7 @@
 // The compression types of record batches, with compression and decompression.
 //
-// Compression takes and returns whole bytes. `Decompressor` fills blocks of the caller and limits the total, so that a few
-// kilobytes that expand to gigabytes cost one block. Each codec has one file, the only one that calls its library.
+// Compression takes and returns whole bytes. `Decompressor` fills blocks of the caller and limits the total, so that a
+// few kilobytes that expand to gigabytes cost one block. Each codec has one file, the only one that calls its library.
 
 package import Bytes
 
@@ -37,10 +37,10 @@ package enum CompressionError: Error, Hashable, Sendable {
 }
 
 extension CompressionType {
-    /// Compresses `bytes`. `level` is limited to `levels`; nil is the default of the codec. Throws `tooLarge` if a batch cannot
-    /// have as many bytes.
+    /// Compresses `bytes`. `level` is limited to `levels`; nil is the default of the codec. Throws `tooLarge` if a
+    /// batch cannot have as many bytes.
     package func compress(_ bytes: ByteSlice, level: Int? = nil) throws(CompressionError) -> ByteSlice {
-        guard bytes.count <= BatchHeader.payloadMax else { throw .tooLarge(limit: BatchHeader.payloadMax) }
+        guard bytes.count <= BatchHeader.maxPayload else { throw .tooLarge(limit: BatchHeader.maxPayload) }
         let level = levels.flatMap { levels in level.map { min(max($0, levels.lowerBound), levels.upperBound) } }
         switch self {
         case .none: return bytes
@@ -57,7 +57,7 @@ extension CompressionType {
             guard bytes.count <= limit else { throw .tooLarge(limit: limit) }
             return bytes
         }
-        let decompressor = try Decompressor(self, bytes, limit: limit)
+        let decompressor = try Decompressor(self, bytes: bytes, limit: limit)
         var block = Memory(capacity: min(limit, max(4096, bytes.count * 3)) + 1)
         var count = 0
         while true {
@@ -95,7 +95,7 @@ package final class Decompressor {
     package private(set) var count = 0
 
     /// Begins to decompress `bytes`. `read` throws if there are more than `limit` bytes.
-    package init(_ type: CompressionType, _ bytes: ByteSlice, limit: Int) throws(CompressionError) {
+    package init(_ type: CompressionType, bytes: ByteSlice, limit: Int) throws(CompressionError) {
         self.limit = limit
         switch type {
         case .none: stream = Uncompressed(bytes)

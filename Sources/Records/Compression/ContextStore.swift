@@ -4,7 +4,7 @@ import Synchronization
 
 /// A limited number of unused contexts, by address. Any thread may call.
 final class ContextStore: Sendable {
-    private static let keptMax = 8
+    private static let maxKept = 8
 
     private struct Free {
         var addresses: [UInt] = []
@@ -26,13 +26,14 @@ final class ContextStore: Sendable {
     /// Adds a context. Returns false if there are enough; then the caller frees it.
     func keep(_ address: UInt) -> Bool {
         free.withLock { free in
-            guard free.addresses.count < ContextStore.keptMax else { return false }
+            guard free.addresses.count < ContextStore.maxKept else { return false }
             free.addresses.append(address)
             return true
         }
     }
 
-    /// Removes the contexts that were here all the time since the last call, and returns their addresses. The caller frees them.
+    /// Removes the contexts that were here all the time since the last call, and returns their addresses. The caller
+    /// frees them.
     func takeUnneeded() -> [UInt] {
         free.withLock { free in
             let taken = Array(free.addresses.prefix(free.unneeded))

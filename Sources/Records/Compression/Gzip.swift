@@ -22,15 +22,15 @@ final class Gzip: DecompressionStream {
             unsafe stream = kept
             return
         }
-        let made = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
-        unsafe made.initialize(to: z_stream())
+        let created = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
+        unsafe created.initialize(to: z_stream())
         let result = unsafe inflateInit2_(
-            made, Gzip.windowBits, zlibVersion(), Int32(truncatingIfNeeded: MemoryLayout<z_stream>.size))
+            created, Gzip.windowBits, zlibVersion(), Int32(truncatingIfNeeded: MemoryLayout<z_stream>.size))
         guard result == Z_OK else {
-            unsafe made.deallocate()
+            unsafe created.deallocate()
             throw .failed(.gzip, "inflateInit2 \(result)")
         }
-        unsafe stream = made
+        unsafe stream = created
     }
 
     deinit {
@@ -87,7 +87,8 @@ final class Gzip: DecompressionStream {
     static func compress(_ bytes: ByteSlice, level: Int?) throws(CompressionError) -> ByteSlice {
         var stream = unsafe z_stream()
         var result = unsafe deflateInit2_(
-            &stream, Int32(truncatingIfNeeded: level ?? -1), Z_DEFLATED, windowBits, 8, Z_DEFAULT_STRATEGY, zlibVersion(),
+            &stream, Int32(truncatingIfNeeded: level ?? -1), Z_DEFLATED, windowBits, 8, Z_DEFAULT_STRATEGY,
+            zlibVersion(),
             Int32(truncatingIfNeeded: MemoryLayout<z_stream>.size))
         guard result == Z_OK else { throw .failed(.gzip, "deflateInit2 \(result)") }
         defer { unsafe deflateEnd(&stream) }

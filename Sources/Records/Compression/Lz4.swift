@@ -1,5 +1,5 @@
-// The lz4 frame format by liblz4. Compressed frames have the form that Java's reader accepts: independent blocks of 64 KiB, no
-// content size, and only the checksum of the header. Any frame can be decompressed.
+// The lz4 frame format by liblz4. Compressed frames have the form that Java's reader accepts: independent blocks of 64
+// KiB, no content size, and only the checksum of the header. Any frame can be decompressed.
 
 import Bytes
 import CLZ4
@@ -13,7 +13,8 @@ final class Lz4: DecompressionStream {
     private var consumed = 0
     /// The result of the last call: 0 at the end of a frame.
     private var wanted = 1
-    /// A context keeps memory for the largest block that its frames could have. Those of clients have 64 KiB, and lz4 allows 4 MiB.
+    /// A context keeps memory for the largest block that its frames could have. Those of clients have 64 KiB, and lz4
+    /// allows 4 MiB.
     private var hasLargeBlocks: Bool
     // Safety: a context owned by this object from init to deinit.
     private let context: OpaquePointer
@@ -21,15 +22,17 @@ final class Lz4: DecompressionStream {
     init(_ bytes: ByteSlice) throws(CompressionError) {
         input = bytes
         hasLargeBlocks = !Lz4.hasSmallBlocks(bytes)
-        var made = unsafe OpaquePointer(bitPattern: Lz4.idle.take())
-        if unsafe made == nil { _ = unsafe LZ4F_createDecompressionContext(&made, UInt32(truncatingIfNeeded: LZ4F_VERSION)) }
-        guard let context = unsafe made else { throw .failed(.lz4, "no memory for a context") }
+        var created = unsafe OpaquePointer(bitPattern: Lz4.idle.take())
+        if unsafe created == nil {
+            _ = unsafe LZ4F_createDecompressionContext(&created, UInt32(truncatingIfNeeded: LZ4F_VERSION))
+        }
+        guard let context = unsafe created else { throw .failed(.lz4, "no memory for a context") }
         unsafe self.context = context
     }
 
     deinit {
-        // Safety: the context is given away or freed here and nowhere else. One that stopped inside a frame is not used again:
-        // a reset keeps the content size from the header of that frame.
+        // Safety: the context is given away or freed here and nowhere else. One that stopped inside a frame is not used
+        // again: a reset keeps the content size from the header of that frame.
         let isAtEnd = consumed == input.count && wanted == 0
         if isAtEnd, !hasLargeBlocks, Lz4.idle.keep(unsafe UInt(bitPattern: context)) { return }
         _ = unsafe LZ4F_freeDecompressionContext(context)
@@ -37,7 +40,9 @@ final class Lz4: DecompressionStream {
 
     /// Frees the contexts that nobody has needed since the last call.
     static func freeUnneeded() {
-        for address in idle.takeUnneeded() { _ = unsafe LZ4F_freeDecompressionContext(OpaquePointer(bitPattern: address)) }
+        for address in idle.takeUnneeded() {
+            _ = unsafe LZ4F_freeDecompressionContext(OpaquePointer(bitPattern: address))
+        }
     }
 
     /// Whether a frame begins here whose blocks have 64 KiB, the lowest size.

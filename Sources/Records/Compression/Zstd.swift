@@ -1,5 +1,5 @@
-// Zstandard (RFC 8878) by libzstd. Several frames count as one stream. The window of a frame is at most the default of the library
-// (128 MiB); only the used part takes memory.
+// Zstandard (RFC 8878) by libzstd. Several frames count as one stream. The window of a frame is at most the default of
+// the library (128 MiB); only the used part takes memory.
 
 import Bytes
 import CZstd
@@ -10,8 +10,9 @@ final class Zstd: DecompressionStream {
     private static let idleDecompressors = ContextStore()
     private static let idleCompressors = ContextStore()
     private static let defaultLevel = 3
-    /// Larger contexts are not kept. Those for the windows of the usual levels are smaller, and the greatest window takes 128 MiB.
-    private static let keptBytesMax = 3 << 20
+    /// Larger contexts are not kept. Those for the windows of the usual levels are smaller, and the greatest window
+    /// takes 128 MiB.
+    private static let maxKeptBytes = 3 << 20
 
     private let input: ByteSlice
     private var consumed = 0
@@ -30,7 +31,7 @@ final class Zstd: DecompressionStream {
     deinit {
         // Safety: the context is given away or freed here and nowhere else.
         _ = unsafe ZSTD_DCtx_reset(context, ZSTD_reset_session_only)
-        let isSmall = unsafe ZSTD_sizeof_DCtx(context) <= Zstd.keptBytesMax
+        let isSmall = unsafe ZSTD_sizeof_DCtx(context) <= Zstd.maxKeptBytes
         if isSmall, Zstd.idleDecompressors.keep(unsafe UInt(bitPattern: context)) { return }
         _ = unsafe ZSTD_freeDCtx(context)
     }
@@ -68,7 +69,8 @@ final class Zstd: DecompressionStream {
         guard let context = unsafe kept ?? ZSTD_createCCtx() else { throw .failed(.zstd, "no memory for a context") }
         defer {
             // Safety: the context is ours; it is given away or freed here.
-            let isKept = unsafe ZSTD_sizeof_CCtx(context) <= keptBytesMax && idleCompressors.keep(UInt(bitPattern: context))
+            let isKept =
+                unsafe ZSTD_sizeof_CCtx(context) <= maxKeptBytes && idleCompressors.keep(UInt(bitPattern: context))
             if !isKept { _ = unsafe ZSTD_freeCCtx(context) }
         }
         let memory = Memory(capacity: ZSTD_compressBound(bytes.count))

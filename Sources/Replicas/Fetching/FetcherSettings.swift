@@ -1,4 +1,5 @@
-// The node's settings for fetches from leaders. A fetch can follow each record, so that they are read from the configuration once.
+// The node's settings for fetches from leaders. A fetch can follow each record, so that they are read from the
+// configuration once.
 
 import Basics
 import Configuration
@@ -12,8 +13,8 @@ struct FetcherSettings {
     /// At least 1: the leader responds to 0 at once, and the fetcher would never rest.
     let waitMaxMilliseconds: Int32
     let minBytes: Int32
-    let responseBytesMax: Int
-    let partitionBytesMax: Int32
+    let maxResponseBytes: Int
+    let maxPartitionBytes: Int32
 
     init(_ node: NodeConfiguration) {
         func milliseconds(_ key: String) -> Duration { .milliseconds(Int64(node.int(key))) }
@@ -22,7 +23,7 @@ struct FetcherSettings {
         idleTimeout = milliseconds("replica.fetch.wait.max.ms") + .seconds(10)
         waitMaxMilliseconds = Int32(clamping: max(1, node.int("replica.fetch.wait.max.ms")))
         minBytes = Int32(clamping: max(1, node.int("replica.fetch.min.bytes")))
-        responseBytesMax = node.int("replica.fetch.response.max.bytes")
-        partitionBytesMax = Int32(clamping: node.int("replica.fetch.max.bytes"))
+        maxResponseBytes = node.int("replica.fetch.response.max.bytes")
+        maxPartitionBytes = Int32(clamping: node.int("replica.fetch.max.bytes"))
     }
 }

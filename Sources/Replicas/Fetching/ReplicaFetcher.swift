@@ -1,8 +1,9 @@
-// Fetches from one leader for the replicas on this node that follow it: fetches, appends, syncs as the topic asks, and fetches
-// again. A fetch tells the leader that the replica has all records below its offset, so it leaves only when that is true.
+// Fetches from one leader for the replicas on this node that follow it: fetches, appends, syncs as the topic asks, and
+// fetches again. A fetch tells the leader that the replica has all records below its offset, so it leaves only when
+// that is true.
 //
-// After an error, and during a truncation, a partition waits while the others continue. A fetch session (KIP-227) names the
-// partitions once, and later only changes. `ReplicaFetcher+Responses` handles the responses. Owner: its loop.
+// After an error, and during a truncation, a partition waits while the others continue. A fetch session (KIP-227) names
+// the partitions once, and later only changes. `ReplicaFetcher+Responses` handles the responses. Owner: its loop.
 
 import Balance
 import Basics
@@ -68,7 +69,7 @@ final class ReplicaFetcher {
 
     // MARK: Partitions
 
-    func follow(_ id: TopicIdPartition, _ replica: Partition, _ epoch: LeaderEpoch, isThrottled: Bool) {
+    func follow(_ id: TopicIdPartition, replica: Partition, epoch: LeaderEpoch, isThrottled: Bool) {
         defer { followed[id]?.isThrottled = isThrottled }
         guard followed[id]?.epoch != epoch || followed[id]?.replica !== replica else { return }
         followed[id] = FollowedPartition(
@@ -91,19 +92,22 @@ final class ReplicaFetcher {
     }
 
     /// Returns the followed partition if it still has the epoch `epoch`.
-    func current(_ id: TopicIdPartition, _ epoch: LeaderEpoch) -> FollowedPartition? {
+    func current(_ id: TopicIdPartition, epoch: LeaderEpoch) -> FollowedPartition? {
         guard let entry = followed[id], entry.epoch == epoch else { return nil }
         return entry
     }
 
-    /// Delays the next fetch of a partition by `replica.fetch.backoff.ms`, or by less if the cause of the delay ends soon.
-    func backOff(_ id: TopicIdPartition, _ epoch: LeaderEpoch, endsSoon: Bool = false) {
-        guard current(id, epoch) != nil else { return }
-        followed[id]?.retryAt = loop.now + (endsSoon ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
+    /// Delays the next fetch of a partition by `replica.fetch.backoff.ms`, or by less if the cause of the delay ends
+    /// soon.
+    func backOff(_ id: TopicIdPartition, epoch: LeaderEpoch, endsSoon: Bool = false) {
+        guard current(id, epoch: epoch) != nil else { return }
+        followed[id]?.retryAt =
+            loop.now + (endsSoon ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
     }
 
-    /// Ends the fetch in flight. The leader may have parked it, and a partition that is new here would wait for the next one, and its
-    /// producers with it. A Martlet leader responds as soon as another request arrives behind the fetch; the session stays open.
+    /// Ends the fetch in flight. The leader may have parked it, and a partition that is new here would wait for the
+    /// next one, and its producers with it. A Martlet leader responds as soon as another request arrives behind the
+    /// fetch; the session stays open.
     private func interruptParkedFetch() {
         guard isAwaitingResponse, service.image.brokers[leader]?.supports(.queueRecovery) ?? false,
             !exchange(&isInterrupting, with: true)
@@ -125,9 +129,9 @@ final class ReplicaFetcher {
                 nextRetry = min(nextRetry, retryAt)
             } else if var position = entry.replica.position(in: entry.epoch) {
                 position.startOffset = min(position.startOffset, entry.recordedStart)
-                if isThrottled(entry, position) {
+                if isThrottled(entry, position: position) {
                     nextRetry = min(nextRetry, loop.now + settings.backoff)
-                } else if copies != nil, let next = nextPiece(entry, position) {
+                } else if copies != nil, let next = nextChunk(entry, position: position) {
                     nextRetry = min(nextRetry, next)
                 } else {
                     positions.append((id, position))
@@ -148,15 +152,15 @@ final class ReplicaFetcher {
     private static let newLeaderDelay: Duration = .milliseconds(50)
 
     /// Whether a throttled replica that is not in sync waits for the quota (KIP-73).
-    private func isThrottled(_ entry: FollowedPartition, _ position: FollowerPosition) -> Bool {
+    private func isThrottled(_ entry: FollowedPartition, position: FollowerPosition) -> Bool {
         guard entry.isThrottled, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return false }
         return service.quotas.follower.isExceeded(service, at: loop.now)
     }
 
-    /// The time until which a copy of the balance waits; nil if it does not. One that has caught up never waits, since producers may soon
-    /// wait for it.
-    private func nextPiece(_ entry: FollowedPartition, _ position: FollowerPosition) -> Instant? {
-        let next = service.quotas.balance.nextPiece
+    /// The time until which a copy of the balance waits; nil if it does not. One that has caught up never waits, since
+    /// producers may soon wait for it.
+    private func nextChunk(_ entry: FollowedPartition, position: FollowerPosition) -> Instant? {
+        let next = service.quotas.balance.nextChunk
         guard next > loop.now, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return nil }
         return next
     }
@@ -178,7 +182,7 @@ final class ReplicaFetcher {
         guard let endpoint = service.interBrokerEndpoint(of: leader) else { return nil }
         var connection = ChannelSettings()
         connection.clientId = "broker-\(service.node.nodeId)-fetcher-\(loop.index)"
-        connection.responseBytesMax = max(connection.responseBytesMax, settings.responseBytesMax)
+        connection.maxResponseBytes = max(connection.maxResponseBytes, settings.maxResponseBytes)
         let channel = Channel(
             SocketAddress(host: endpoint.host, port: endpoint.port), on: loop,
             network: service.node.network(of: service.node.configuration.interBrokerListener), settings: connection)
@@ -216,11 +220,13 @@ final class ReplicaFetcher {
     private func fetch(
         _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], on channel: Channel, until end: Instant
     ) {
-        assert(!isAwaitingResponse && appending == 0, "a fetch leaves only when the records of the last one are appended")
-        assert((sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial), "only a fetch without a session opens one")
+        assert(
+            !isAwaitingResponse && appending == 0, "a fetch leaves only when the records of the last one are appended")
+        assert(
+            (sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial), "only a fetch without a session opens one")
         let positions = Dictionary(uniqueKeysWithValues: wanted.map { ($0.id, $0.position) })
-        var request = request(wanted, positions)
-        if copies != nil { request.maxBytes = min(request.maxBytes, CopyThrottle.pieceBytes(rate: copyRate)) }
+        var request = request(wanted, positions: positions)
+        if copies != nil { request.maxBytes = min(request.maxBytes, CopyThrottle.chunkBytes(rate: copyRate)) }
         if end < .distantFuture {
             request.maxWaitMs = min(request.maxWaitMs, Int32(clamping: (end - loop.now).wholeMilliseconds + 1))
         }
@@ -232,13 +238,13 @@ final class ReplicaFetcher {
             self.isAwaitingResponse = false
             switch result {
             case .failure: self.retryRound()
-            case .success(let response): self.handleResponse(response, positions)
+            case .success(let response): self.handleResponse(response, positions: positions)
             }
         }
     }
 
     private func request(
-        _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], _ positions: [TopicIdPartition: FollowerPosition]
+        _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], positions: [TopicIdPartition: FollowerPosition]
     ) -> FetchRequest {
         FetchRequest {
             $0.clusterId = service.node.identity.clusterId
@@ -247,10 +253,10 @@ final class ReplicaFetcher {
             $0.replicaState.replicaEpoch = service.node.brokerEpoch
             $0.maxWaitMs = settings.waitMaxMilliseconds
             $0.minBytes = settings.minBytes
-            $0.maxBytes = Int32(clamping: settings.responseBytesMax)
+            $0.maxBytes = Int32(clamping: settings.maxResponseBytes)
             $0.sessionId = sessionId
             $0.sessionEpoch = sessionEpoch
-            for (id, position) in wanted where sentPositions[id] != position { add(id, position, to: &$0) }
+            for (id, position) in wanted where sentPositions[id] != position { add(id, position: position, to: &$0) }
             for id in sentPositions.keys.sorted() where positions[id] == nil {
                 $0.forgottenTopicsData.append(
                     FetchRequest.ForgottenTopic {
@@ -261,14 +267,14 @@ final class ReplicaFetcher {
         }
     }
 
-    private func add(_ id: TopicIdPartition, _ position: FollowerPosition, to request: inout FetchRequest) {
+    private func add(_ id: TopicIdPartition, position: FollowerPosition, to request: inout FetchRequest) {
         let data = FetchRequest.FetchPartition {
             $0.partition = id.partition
             $0.currentLeaderEpoch = position.leaderEpoch.rawValue
             $0.fetchOffset = position.offset.rawValue
             $0.lastFetchedEpoch = position.lastEpoch.rawValue
             $0.logStartOffset = position.startOffset.rawValue
-            $0.partitionMaxBytes = settings.partitionBytesMax
+            $0.partitionMaxBytes = settings.maxPartitionBytes
             $0.highWatermark = position.highWatermark.rawValue
             $0.replicaDirectoryId = service.local.directoryId(of: followed[id]?.replica)
         }
@@ -285,9 +291,10 @@ final class ReplicaFetcher {
 
     // MARK: Response
 
-    private func handleResponse(_ response: FetchResponse, _ positions: [TopicIdPartition: FollowerPosition]) {
+    private func handleResponse(_ response: FetchResponse, positions: [TopicIdPartition: FollowerPosition]) {
         guard !response.errorCode.isError else {
-            // The leader does not know the session, or rejects the whole request. A new session names all partitions again.
+            // The leader does not know the session, or rejects the whole request. A new session names all partitions
+            // again.
             let isSession =
                 response.errorCode == .fetchSessionIdNotFound || response.errorCode == .invalidFetchSessionEpoch
             guard isSession, sessionId != 0 else { return retryRound() }
@@ -305,7 +312,7 @@ final class ReplicaFetcher {
         appending = 1
         for topic in response.responses {
             for data in topic.partitions {
-                let id = TopicIdPartition(topic.topicId, data.partitionIndex)
+                let id = TopicIdPartition(topic.topicId, partition: data.partitionIndex)
                 guard let position = positions[id] else { continue }
                 handlePartition(data, of: id, requested: position)
             }
@@ -323,17 +330,20 @@ final class ReplicaFetcher {
         guard appending == 0, !isClosed else { return }
         // The next fetch tells the leader at once which records this node has.
         guard hasUnrecordedStarts else { return loop.runNext { self.finishRound() } }
-        // A fetch also tells the leader the log start offsets, which completes DeleteRecords requests. So the checkpoint must
-        // have them first.
+        // A fetch also tells the leader the log start offsets, which completes DeleteRecords requests. So the
+        // checkpoint must have them first.
         let starts = followed.mapValues { $0.replica.log.startOffset }
-        let (fetcher, replicas, loop) = (Confined(self, to: loop), service.local, loop)
+        let fetcher = Confined(self, to: loop)
+        let replicas = service.local
+        let loop = loop
         service.node.environment.pool.run {
             let isWritten = replicas.tryWritingCheckpoints()
             loop.post { fetcher.value.recordStart(isWritten ? starts : nil) }
         }
     }
 
-    /// Records the log start offsets that are in the checkpoint; nil if the write failed, which the next round tries again.
+    /// Records the log start offsets that are in the checkpoint; nil if the write failed, which the next round tries
+    /// again.
     private func recordStart(_ starts: [TopicIdPartition: Offset]?) {
         hasUnrecordedStarts = starts == nil
         for (id, start) in starts ?? [:] { followed[id]?.recordedStart = start }

@@ -1,8 +1,9 @@
-// The fetchers of one loop. They follow the view of the cluster: each replica that has a leader on another broker gets a
-// fetcher.
+// The fetchers of one loop. They follow the view of the cluster: each replica that has a leader on another broker gets
+// a fetcher.
 //
-// Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop. Copies of the
-// balance have fetchers of their own, so that no record that a producer waits for is sent behind them. Owner: the loop.
+// Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop.
+// Copies of the balance have fetchers of their own, so that no record that a producer waits for is sent behind them.
+// Owner: the loop.
 
 import Basics
 import ClusterImage
@@ -47,31 +48,37 @@ package final class ReplicaFetchers {
     /// Applies the changes of a newer view.
     package func updateView(_ view: ClusterView) {
         for id in view.changed.sorted() {
-            let wanted = view.byId[id].map { followed($0, view.image) } ?? [:]
-            let former = assigned[id] ?? [:]
-            guard !wanted.isEmpty || !former.isEmpty else { continue }
-            for (index, key) in former.sorted(by: { $0.key < $1.key }) where wanted[index]?.key != key {
-                fetchers[key]?.remove(TopicIdPartition(id, index))
-                if key.isForBalance, fetchers[key]?.followed.isEmpty ?? false { fetchers.removeValue(forKey: key)?.close() }
+            let wanted = view.byId[id].map { followed($0, image: view.image) } ?? [:]
+            let previous = assigned[id] ?? [:]
+            guard !wanted.isEmpty || !previous.isEmpty else { continue }
+            for (index, key) in previous.sorted(by: { $0.key < $1.key }) where wanted[index]?.key != key {
+                fetchers[key]?.remove(TopicIdPartition(id, partition: index))
+                if key.isForBalance, fetchers[key]?.followed.isEmpty ?? false {
+                    fetchers.removeValue(forKey: key)?.close()
+                }
             }
             for (index, entry) in wanted.sorted(by: { $0.key < $1.key }) {
                 fetcher(entry.key).follow(
-                    TopicIdPartition(id, index), entry.replica, entry.epoch, isThrottled: entry.isThrottled)
+                    TopicIdPartition(id, partition: index), replica: entry.replica, epoch: entry.epoch,
+                    isThrottled: entry.isThrottled)
             }
             assigned[id] = wanted.isEmpty ? nil : wanted.mapValues(\.key)
         }
     }
 
-    private func followed(_ topic: TopicView, _ image: ClusterImage) -> [Int32: FollowedReplica] {
+    private func followed(_ topic: TopicView, image: ClusterImage) -> [Int32: FollowedReplica] {
         var found: [Int32: FollowedReplica] = [:]
         for (index, replica) in topic.replicas {
             guard let partition = topic.image.partitions[index], partition.leader != .none,
                 partition.leader != service.node.nodeId
             else { continue }
             let isCopy =
-                !partition.adding.isEmpty && image.balanceTarget(of: TopicIdPartition(topic.id, index)) == service.node.nodeId
+                !partition.adding.isEmpty
+                && image.balanceTarget(of: TopicIdPartition(topic.id, partition: index)) == service.node.nodeId
             let key = Key(leader: partition.leader, number: Int(index) % perLeader, isForBalance: isCopy)
-            guard (Int(key.leader.rawValue) + key.number) % service.node.environment.loops.count == loop.index else { continue }
+            guard (Int(key.leader.rawValue) + key.number) % service.node.environment.loops.count == loop.index else {
+                continue
+            }
             found[index] = FollowedReplica(
                 key: key, replica: replica, epoch: partition.leaderEpoch,
                 isThrottled: topic.isThrottledFollower(index, on: service.node.nodeId))

@@ -1,4 +1,4 @@
-// OAUTHBEARER (RFC 7628): the client shows a token of an issuer that the server trusts.
+// SASL OAUTHBEARER (RFC 7628): the client presents a token from an issuer that the server trusts.
 
 import Basics
 import Bytes
@@ -7,13 +7,13 @@ import Bytes
 package struct BearerMessage {
     private static let separator = UInt8(0x01)
 
-    /// The user as whom the client wants to log in; nil for the user that the token names.
+    /// The authorization identity, or nil for the user that the token names.
     package let identity: String?
     package let token: String
 
     package init(_ message: [UInt8]) throws(SecurityError) {
         let malformed = SecurityError("a malformed message of OAUTHBEARER")
-        // The head, pairs of a name and a value, and nothing twice.
+        // The GS2 header, then key-value pairs, then two empty parts from the trailing separators.
         let parts = message.split(separator: BearerMessage.separator, omittingEmptySubsequences: false)
         guard parts.count >= 4, parts.suffix(2).allSatisfy(\.isEmpty) else { throw malformed }
         let head = parts[0].split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
@@ -21,42 +21,42 @@ package struct BearerMessage {
             let name = String(validating: head[1], as: UTF8.self),
             name.isEmpty || name.utf8.starts(with: "a=".utf8) && name.utf8.count > 2
         else { throw malformed }
-        identity = name.isEmpty ? nil : SaslName.read(String(decoding: name.utf8.dropFirst(2), as: UTF8.self))
+        identity = name.isEmpty ? nil : SaslName.unescaped(String(decoding: name.utf8.dropFirst(2), as: UTF8.self))
         var found: String?
         for part in parts.dropFirst().dropLast(2) {
             guard let pair = String(validating: part, as: UTF8.self), let equals = pair.firstIndex(of: "="),
                 equals != pair.startIndex
             else { throw malformed }
             guard pair[..<equals] == "auth" else { continue }
-            let words = pair[pair.index(after: equals)...].split(separator: " ")
-            guard found == nil, words.count == 2, words[0].lowercased() == "bearer" else { throw malformed }
-            found = String(words[1])
+            let fields = pair[pair.index(after: equals)...].split(separator: " ")
+            guard found == nil, fields.count == 2, fields[0].lowercased() == "bearer" else { throw malformed }
+            found = String(fields[1])
         }
         guard let found else { throw malformed }
         token = found
     }
 
-    /// Returns the first message of a client that shows `token`.
+    /// Encodes the initial client message for `token`.
     static func bytes(token: String, extensions: [String: String]) -> [UInt8] {
         let pairs = [("auth", "Bearer \(token)")] + extensions.sorted { $0.key < $1.key }
         return Array("n,,\u{1}\(pairs.map { "\($0)=\($1)\u{1}" }.joined())\u{1}".utf8)
     }
 
-    /// The message by which a client confirms that its token was rejected. The server then ends the login.
+    /// The client's acknowledgement of a rejected token. The server then fails the authentication.
     static let errorConfirmation = [separator]
 }
 
-/// One login of a client.
+/// The server side of one OAUTHBEARER exchange.
 struct BearerServer {
     private static let rejection = Array(#"{"status":"invalid_token"}"#.utf8)
 
-    let rules: TokenRules
+    let rules: TokenValidator
     let now: @Sendable () -> Timestamp
-    /// Why the token was rejected. The client has been told, and the login ends with its next message.
+    /// Why the token was rejected. The client has been notified, and its next message ends the exchange.
     private var failure: SecurityError?
     private var hasFetchedKeys = false
 
-    init(_ rules: TokenRules, now: @escaping @Sendable () -> Timestamp) {
+    init(_ rules: TokenValidator, now: @escaping @Sendable () -> Timestamp) {
         self.rules = rules
         self.now = now
     }
@@ -71,7 +71,7 @@ struct BearerServer {
                 return .afterFetch(rules.keys, keyId: token.keyId ?? "")
             }
             let user = try rules.check(token, at: now())
-            guard message.identity == nil || message.identity == user.name else { throw SecurityError.otherUser }
+            guard message.identity == nil || message.identity == user.name else { throw SecurityError.identityMismatch }
             return .done([], user)
         } catch {
             failure = error

@@ -1,30 +1,33 @@
-// Further logins on an open connection (KIP-368). They are requests like others, so that their responses leave in order.
+// Server-side SASL reauthentication on an open connection (KIP-368). These requests take the normal request path, so
+// that responses stay in order.
 
 import Basics
 import Bytes
 import Environment
 package import WireProtocol
 
-extension LoginGate {
-    /// A client has no reason to log in more often, unless its login ends before.
-    private static let shortestInterval: Duration = .seconds(1)
+extension SaslServerTransport {
+    /// The minimum time between reauthentications, unless a short session lifetime requires less.
+    private static let minReauthenticationInterval: Duration = .seconds(1)
 
-    /// Begins another login.
+    /// Starts reauthentication.
     package func handleReauthentication(_ request: SaslHandshakeRequest) -> SaslHandshakeResponse {
-        let interval = min(LoginGate.shortestInterval, lifetime.map { $0 / 2 } ?? LoginGate.shortestInterval)
-        guard let login, lastReauthentication.map({ loop.now - $0 >= interval }) ?? true else {
+        let interval = min(
+            SaslServerTransport.minReauthenticationInterval,
+            lifetime.map { $0 / 2 } ?? SaslServerTransport.minReauthenticationInterval)
+        guard let authenticated, lastReauthentication.map({ loop.now - $0 >= interval }) ?? true else {
             return SaslHandshakeResponse { $0.errorCode = .illegalSaslState }
         }
         lastReauthentication = loop.now
         let response = begin(request.mechanism)
-        // As in Kafka, the client learns by its next message that it must keep its mechanism.
-        if let exchange, exchange.mechanism != login.mechanism { self.exchange?.isOfOtherMechanism = true }
+        // As in Kafka, a change of mechanism is rejected in the response to the next message.
+        if let exchange, exchange.mechanism != authenticated.mechanism { self.exchange?.hasMechanismMismatch = true }
         return response
     }
 
-    /// Continues the login that `handleReauthentication` has begun. After a refusal the connection must close.
+    /// Continues reauthentication after the handshake. The connection must close after a failure.
     package func handleReauthentication(
-        _ request: SaslAuthenticateRequest, _ completion: @escaping (SaslAuthenticateResponse) -> Void
+        _ request: SaslAuthenticateRequest, completion: @escaping (SaslAuthenticateResponse) -> Void
     ) {
         guard let exchange else {
             return completion(
@@ -33,8 +36,9 @@ extension LoginGate {
                     $0.errorMessage = "SaslHandshake comes before SaslAuthenticate."
                 })
         }
-        guard !exchange.isOfOtherMechanism else {
-            return refuse(SecurityError("the client has logged in by another mechanism"), exchange.mechanism) {
+        guard !exchange.hasMechanismMismatch else {
+            return refuse(SecurityError("the client has logged in by another mechanism"), mechanism: exchange.mechanism)
+            {
                 completion($0.response)
             }
         }

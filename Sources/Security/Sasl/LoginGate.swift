@@ -1,40 +1,41 @@
-// The login of a client (SASL), before its connection gets any other request. The gate stands between the transport and the
-// connection. It responds to ApiVersions, SaslHandshake and SaslAuthenticate itself, and after the login only passes bytes on.
-// The login may have an end: then the client logs in again on the open connection (KIP-368), which hands these requests back to
-// the gate (`LoginGate+Reauthentication`).
+// Server-side SASL authentication. This layer sits between the transport and the connection. It handles ApiVersions,
+// SaslHandshake and SaslAuthenticate itself, and passes bytes through only after authentication succeeds.
 //
-// Owner: the loop of its transport.
+// If the session has a lifetime, the client reauthenticates on the open connection (KIP-368), and the connection
+// forwards those requests to `handleReauthentication`.
+//
+// Owner: the transport's event loop.
 
 package import Basics
 package import Bytes
 package import Environment
 package import WireProtocol
 
-/// The mechanisms of a listener, and who may log in.
-package struct LoginRules: Sendable {
+/// A listener's SASL mechanisms, credentials and limits.
+package struct SaslListenerSettings: Sendable {
     package var mechanisms: [SaslMechanism]
     package var users: SaslUsers
-    /// The greatest length of a message before the login.
-    package var messageMax: Int
-    /// Delay before the response to a rejected login, so that nobody can try many passwords.
+    /// The maximum message size before authentication.
+    package var maxMessageBytes: Int
+    /// The delay before reporting an authentication failure, which slows down password guessing.
     package var rejectionDelay: Duration
-    /// The time after which a client must log in again.
-    package var sessionMax: [SaslMechanism: Duration] = [:]
+    /// The time after which a client must reauthenticate.
+    package var maxSessionLifetime: [SaslMechanism: Duration] = [:]
 
-    package init(mechanisms: [SaslMechanism], users: SaslUsers, messageMax: Int, rejectionDelay: Duration) {
+    package init(mechanisms: [SaslMechanism], users: SaslUsers, maxMessageBytes: Int, rejectionDelay: Duration) {
         self.mechanisms = mechanisms
         self.users = users
-        self.messageMax = messageMax
+        self.maxMessageBytes = maxMessageBytes
         self.rejectionDelay = rejectionDelay
     }
 }
 
-/// What a client learns after one message of its login.
-package struct LoginStep: Sendable {
+/// The server's response to one SASL message.
+package struct SaslStep: Sendable {
     var bytes: [UInt8] = []
-    /// The time after which it must log in again; zero for never.
+    /// The session lifetime, or zero for unlimited.
     var lifetime: Duration = .zero
-    /// Set if it is refused: the connection closes after the response.
+    /// Set if authentication failed. The connection closes after the response.
     package var error: String?
 
     package var response: SaslAuthenticateResponse {
@@ -47,95 +48,95 @@ package struct LoginStep: Sendable {
     }
 }
 
-package final class LoginGate: Transport, TransportHandler {
+package final class SaslServerTransport: Transport, TransportHandler {
     private enum State {
         case start
-        /// `isBare` tells that messages come without headers, as after version 0 of SaslHandshake.
+        /// If `isBare` is true, SASL messages have no Kafka request header, as after SaslHandshake version 0.
         case exchange(isBare: Bool)
         case refused
         case open
     }
 
-    /// A login under way.
+    /// A SASL exchange in progress.
     struct Exchange {
         var server: SaslServer
         let mechanism: SaslMechanism
         /// The client waits for the response to its last message.
         var isBusy = false
-        /// The log has the reason why the client is refused.
+        /// Whether the failure has already been logged.
         var isLogged = false
-        /// The client has logged in by another mechanism before, and is refused.
-        var isOfOtherMechanism = false
+        /// The client is reauthenticating with a different mechanism and will be rejected.
+        var hasMechanismMismatch = false
     }
 
-    /// The time that a client has to log in.
+    /// The time limit for initial authentication.
     private static let timeout: Duration = .seconds(10)
-    /// No mechanism needs more messages of the client.
-    private static let messagesMax = 8
+    /// No supported mechanism needs more client messages than this.
+    private static let maxMessages = 8
 
-    private let plain: any Transport
+    private let inner: any Transport
     private let listener: String
-    let rules: LoginRules
+    let rules: SaslListenerSettings
     private let logger: Logger
-    /// Returns the response to ApiVersions, and what the client says of itself; nil for a malformed request.
+    /// Returns the ApiVersions response and the client's reported software, or nil for a malformed request.
     package typealias Versions = (inout ByteReader, RequestHeader) -> (response: [Outgoing], software: ClientSoftware?)?
     private let versions: Versions
-    /// What the client has said of itself.
+    /// The software name and version that the client reported.
     package private(set) var software: ClientSoftware?
     private var state = State.start
     var exchange: Exchange?
-    /// How the client has logged in.
-    private(set) var login: (user: SaslUser, mechanism: SaslMechanism)?
+    /// The authenticated user and mechanism.
+    private(set) var authenticated: (user: SaslUser, mechanism: SaslMechanism)?
     private var handler: (any TransportHandler)?
     private var assembler: FrameAssembler
     private var timer: TimerToken?
     private var messageCount = 0
-    /// When the last further login began.
+    /// When the last reauthentication began.
     var lastReauthentication: Instant?
-    /// The time after which the client must log in again, as it was told; nil for never.
+    /// The session lifetime sent to the client, or nil for unlimited.
     private(set) var lifetime: Duration?
-    /// Whether the client has sent anything. One that has not is no client: something looks whether the port is open.
+    /// Whether the peer has sent anything. A silent peer is treated as a port probe and is not logged.
     private var hasReceived = false
-    /// Called after each login. `mechanism` is nil if the client wants one that is not offered.
-    package var onLogin: ((_ mechanism: SaslMechanism?, _ isAccepted: Bool) -> Void)?
-    /// Called with true when the login has ended, and with false when the client has logged in again.
+    /// Called after each authentication attempt. `mechanism` is nil if the requested one is not offered.
+    package var onAuthentication: ((_ mechanism: SaslMechanism?, _ isAccepted: Bool) -> Void)?
+    /// Called with true when the session expires, and with false after reauthentication.
     package var onSessionEnd: ((Bool) -> Void)?
 
     package init(
-        _ plain: any Transport, listener: String, _ rules: LoginRules, logger: Logger,
+        _ inner: any Transport, listener: String, rules: SaslListenerSettings, logger: Logger,
         versions: @escaping Versions
     ) {
-        self.plain = plain
+        self.inner = inner
         self.listener = listener
         self.rules = rules
         self.logger = logger
         self.versions = versions
-        assembler = FrameAssembler(lengthMax: rules.messageMax, buffers: plain.loop.buffers)
+        assembler = FrameAssembler(maxLength: rules.maxMessageBytes, buffers: inner.loop.buffers)
     }
 
     private var isOpen: Bool { if case .open = state { true } else { false } }
 
-    package var loop: any EventLoop { plain.loop }
-    package var localAddress: SocketAddress { plain.localAddress }
-    package var remoteAddress: SocketAddress { plain.remoteAddress }
-    package var unsentCount: Int { plain.unsentCount }
+    package var loop: any EventLoop { inner.loop }
+    package var localAddress: SocketAddress { inner.localAddress }
+    package var remoteAddress: SocketAddress { inner.remoteAddress }
+    package var unsentCount: Int { inner.unsentCount }
     package private(set) var principal = Principal.anonymous
-    package var hasDelegationToken: Bool { login?.user.hasDelegationToken ?? false }
+    package var hasDelegationToken: Bool { authenticated?.user.hasDelegationToken ?? false }
 
     package func start(_ handler: any TransportHandler) {
         self.handler = handler
-        timer = loop.schedule(at: loop.now + LoginGate.timeout) { [weak self] in
+        timer = loop.schedule(at: loop.now + SaslServerTransport.timeout) { [weak self] in
             self?.timer = nil
-            self?.endWait()
+            self?.handleTimeout()
         }
-        plain.start(self)
+        inner.start(self)
     }
 
-    package func send(_ pieces: [Outgoing]) { plain.send(pieces) }
-    package func setReading(_ isReading: Bool) { plain.setReading(isReading) }
-    package func setDeferred(_ isDeferred: Bool) { plain.setDeferred(isDeferred) }
-    package func closeAfterSending() { plain.closeAfterSending() }
-    package func close() { plain.close() }
+    package func send(_ chunks: [Outgoing]) { inner.send(chunks) }
+    package func setReading(_ isReading: Bool) { inner.setReading(isReading) }
+    package func setDeferred(_ isDeferred: Bool) { inner.setDeferred(isDeferred) }
+    package func closeAfterSending() { inner.closeAfterSending() }
+    package func close() { inner.close() }
 
     // MARK: Events
 
@@ -162,7 +163,9 @@ package final class LoginGate: Transport, TransportHandler {
     package func closed(_ reason: CloseReason) {
         stopTimer()
         let handler = handler
-        (self.handler, onLogin, onSessionEnd) = (nil, nil, nil)
+        self.handler = nil
+        onAuthentication = nil
+        onSessionEnd = nil
         handler?.closed(reason)
     }
 
@@ -171,27 +174,30 @@ package final class LoginGate: Transport, TransportHandler {
         timer = nil
     }
 
-    private func endWait() { if hasReceived { close("the login took too long") } else { plain.close() } }
+    private func handleTimeout() { if hasReceived { close("the login took too long") } else { inner.close() } }
 
     private func close(_ reason: String) {
         logger.warning(
-            "connection", "a client did not log in",
-            [("listener", listener), ("peer", remoteAddress.host), ("reason", reason)], atMostEvery: .seconds(1))
-        plain.close()
+            "connection", message: "a client did not log in",
+            fields: [("listener", listener), ("peer", remoteAddress.host), ("reason", reason)], atMostEvery: .seconds(1)
+        )
+        inner.close()
     }
 
-    // MARK: The first login
+    // MARK: Initial authentication
 
     private func handle(_ frame: ByteSlice) throws(SecurityError) {
         messageCount += 1
-        guard messageCount <= LoginGate.messagesMax else { throw SecurityError("too many messages before the login") }
+        guard messageCount <= SaslServerTransport.maxMessages else {
+            throw SecurityError("too many messages before the login")
+        }
         switch state {
         case .refused: break
         case .open: throw SecurityError("a request came before the answer to the login")
         case .exchange(isBare: true):
-            advance(frame.array) { [plain] step in
-                guard step.error == nil else { return plain.closeAfterSending() }
-                plain.send([.bytes(ByteSlice(framing: step.bytes))])
+            advance(frame.array) { [inner] step in
+                guard step.error == nil else { return inner.closeAfterSending() }
+                inner.send([.bytes(ByteSlice(framing: step.bytes))])
             }
         case .start, .exchange: try handleRequest(frame)
         }
@@ -204,20 +210,22 @@ package final class LoginGate: Transport, TransportHandler {
             let version = header.requestApiVersion
             switch (header.apiKey, state) {
             case (.apiVersions, .start):
-                guard let answer = versions(&reader, header) else { throw reader.failure(.invalidValue("version"), "ApiVersions") }
-                software = answer.software
-                plain.send(answer.response)
+                guard let result = versions(&reader, header) else {
+                    throw reader.failure(.invalidValue("version"), "ApiVersions")
+                }
+                software = result.software
+                inner.send(result.response)
             case (.saslHandshake, .start) where SaslHandshakeRequest.versions.contains(version):
                 let request = try SaslHandshakeRequest(checking: &reader, version: version)
                 let response = begin(request.mechanism)
                 state = exchange == nil ? .refused : .exchange(isBare: version == 0)
-                plain.send(response.frame(version: version, correlationId: header.correlationId))
-                if exchange == nil { plain.closeAfterSending() }
+                inner.send(response.frame(version: version, correlationId: header.correlationId))
+                if exchange == nil { inner.closeAfterSending() }
             case (.saslAuthenticate, .exchange) where SaslAuthenticateRequest.versions.contains(version):
                 let request = try SaslAuthenticateRequest(checking: &reader, version: version)
-                advance(request.authBytes.array) { [plain] step in
-                    plain.send(step.response.frame(version: version, correlationId: header.correlationId))
-                    if step.error != nil { plain.closeAfterSending() }
+                advance(request.authBytes.array) { [inner] step in
+                    inner.send(step.response.frame(version: version, correlationId: header.correlationId))
+                    if step.error != nil { inner.closeAfterSending() }
                 }
             default:
                 let name = header.apiKey.map { "\($0)" } ?? "a request with the unknown key \(header.requestApiKey)"
@@ -228,21 +236,22 @@ package final class LoginGate: Transport, TransportHandler {
         }
     }
 
-    // MARK: Every login
+    // MARK: SASL exchange
 
-    /// Begins a login by the mechanism `name`. There is no exchange afterwards if it is not offered.
+    /// Starts an exchange with the mechanism `name`. Leaves `exchange` nil if that mechanism is not offered.
     func begin(_ name: String) -> SaslHandshakeResponse {
         let mechanism = SaslMechanism(name).flatMap { rules.mechanisms.contains($0) ? $0 : nil }
-        exchange = mechanism.map { Exchange(server: SaslServer($0, rules.users), mechanism: $0) }
-        if mechanism == nil { onLogin?(nil, false) }
+        exchange = mechanism.map { Exchange(server: SaslServer($0, users: rules.users), mechanism: $0) }
+        if mechanism == nil { onAuthentication?(nil, false) }
         return SaslHandshakeResponse {
             $0.errorCode = mechanism == nil ? .unsupportedSaslMechanism : .none
             $0.mechanisms = rules.mechanisms.map(\.name)
         }
     }
 
-    /// Hands a message to the mechanism. `completion` sends the response, and closes the connection after one with an error.
-    func advance(_ message: [UInt8], _ completion: @escaping (LoginStep) -> Void) {
+    /// Hands a message to the mechanism. `completion` sends the response, and closes the connection after one with an
+    /// error.
+    func advance(_ message: [UInt8], completion: @escaping (SaslStep) -> Void) {
         guard let exchange else { return }
         guard !exchange.isBusy else { return close("a message came before the answer to the last one") }
         self.exchange?.isBusy = true
@@ -254,39 +263,39 @@ package final class LoginGate: Transport, TransportHandler {
             case .afterFetch(let keys, let keyId):
                 return keys.fetch(for: keyId, on: loop) { [weak self] in
                     self?.exchange?.isBusy = false
-                    self?.advance(message, completion)
+                    self?.advance(message, completion: completion)
                 }
             case .rejected(let bytes, let reason):
-                report(reason, exchange.mechanism)
-                completion(LoginStep(bytes: bytes))
-            case .more(let bytes): completion(LoginStep(bytes: bytes))
+                report(reason, mechanism: exchange.mechanism)
+                completion(SaslStep(bytes: bytes))
+            case .more(let bytes): completion(SaslStep(bytes: bytes))
             case .done(let bytes, let user):
-                let lifetime = try accept(user, exchange.mechanism)
-                completion(LoginStep(bytes: bytes, lifetime: lifetime))
+                let lifetime = try accept(user, mechanism: exchange.mechanism)
+                completion(SaslStep(bytes: bytes, lifetime: lifetime))
             }
             self.exchange?.isBusy = false
         } catch {
-            refuse(error, exchange.mechanism, completion)
+            refuse(error, mechanism: exchange.mechanism, completion: completion)
         }
     }
 
-    /// The client is `user` from now on. Returns the time after which it must log in again; zero for never.
-    private func accept(_ user: SaslUser, _ mechanism: SaslMechanism) throws(SecurityError) -> Duration {
-        if let login, !login.user.name.utf8.elementsEqual(user.name.utf8) {
-            throw SecurityError("\(login.user.name) has logged in, and is now \(user.name)")
+    /// Marks the client as authenticated as `user`. Returns the session lifetime, or zero for unlimited.
+    private func accept(_ user: SaslUser, mechanism: SaslMechanism) throws(SecurityError) -> Duration {
+        if let authenticated, !authenticated.user.name.utf8.elementsEqual(user.name.utf8) {
+            throw SecurityError("\(authenticated.user.name) has logged in, and is now \(user.name)")
         }
-        let isFirst = login == nil
+        let isFirst = authenticated == nil
         principal = try Principal(checked: user.name)
-        login = (user, mechanism)
+        authenticated = (user, mechanism)
         exchange = nil
         state = .open
         stopTimer()
-        onLogin?(mechanism, true)
+        onAuthentication?(mechanism, true)
         let remaining = user.expiresAt.map { end in
             Duration.milliseconds(max(0, end.milliseconds - rules.users.now().milliseconds))
         }
         if !isFirst { onSessionEnd?(false) }
-        lifetime = [remaining, rules.sessionMax[mechanism]].compactMap(\.self).min()
+        lifetime = [remaining, rules.maxSessionLifetime[mechanism]].compactMap(\.self).min()
         guard let lifetime else { return .zero }
         timer = loop.schedule(at: loop.now + lifetime) { [weak self] in
             self?.timer = nil
@@ -295,23 +304,24 @@ package final class LoginGate: Transport, TransportHandler {
         return lifetime
     }
 
-    private func report(_ reason: SecurityError, _ mechanism: SaslMechanism) {
+    private func report(_ reason: SecurityError, mechanism: SaslMechanism) {
         exchange?.isLogged = true
-        onLogin?(mechanism, false)
+        onAuthentication?(mechanism, false)
         logger.warning(
-            "connection", "refused a login",
-            [
+            "connection", message: "refused a login",
+            fields: [
                 ("listener", listener), ("peer", remoteAddress.host), ("mechanism", mechanism.name),
                 ("reason", "\(reason)"),
             ], atMostEvery: .seconds(1))
     }
 
-    func refuse(_ reason: SecurityError, _ mechanism: SaslMechanism, _ completion: @escaping (LoginStep) -> Void) {
-        if exchange?.isLogged != true { report(reason, mechanism) }
+    func refuse(_ reason: SecurityError, mechanism: SaslMechanism, completion: @escaping (SaslStep) -> Void) {
+        if exchange?.isLogged != true { report(reason, mechanism: mechanism) }
         exchange = nil
         if !isOpen { state = .refused }
         _ = loop.schedule(at: loop.now + rules.rejectionDelay) {
-            completion(LoginStep(error: "Authentication failed: invalid credentials with SASL mechanism \(mechanism.name)"))
+            completion(
+                SaslStep(error: "Authentication failed: invalid credentials with SASL mechanism \(mechanism.name)"))
         }
     }
 }

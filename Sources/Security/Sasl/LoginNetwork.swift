@@ -1,12 +1,12 @@
-// A network that logs in at each server that it connects to. It may have TLS below.
+// A `Network` wrapper that authenticates each outgoing connection with SASL. The wrapped network may use TLS.
 
 package import Environment
 
-package final class LoginNetwork: Network {
+package final class SaslNetwork: Network {
     private let inner: any Network
     private let account: SaslAccount
 
-    package init(_ inner: any Network, _ account: SaslAccount) {
+    package init(_ inner: any Network, account: SaslAccount) {
         self.inner = inner
         self.account = account
     }
@@ -15,7 +15,7 @@ package final class LoginNetwork: Network {
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket { try inner.listen(address, accept: accept) }
 
-    package func requireFree(_ address: SocketAddress) throws(NetworkError) { try inner.requireFree(address) }
+    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) { try inner.checkAvailable(address) }
 
     package func addresses(of name: String) throws(NetworkError) -> [String] { try inner.addresses(of: name) }
 
@@ -23,6 +23,7 @@ package final class LoginNetwork: Network {
         _ address: SocketAddress, on loop: any EventLoop,
         completion: @escaping (Result<any Transport, NetworkError>) -> Void
     ) {
-        inner.connect(address, on: loop) { [account] in completion($0.map { LoginTransport($0, account) }) }
+        inner.connect(address, on: loop) { [account] in completion($0.map { SaslClientTransport($0, account: account) })
+        }
     }
 }

@@ -1,13 +1,15 @@
-// A connection that logs in before it carries anything else: SaslHandshake, then SaslAuthenticate until both sides agree. What is sent
-// meanwhile waits. Where the server sets an end to the login, the connection logs in again before (KIP-368). Used only inside its event
-// loop.
+// Client-side SASL authentication: SaslHandshake, then SaslAuthenticate until the exchange completes. Data sent
+// meanwhile is buffered. If the server sets a session lifetime, the transport reauthenticates before it expires
+// (KIP-368).
+//
+// Owner: the transport's event loop.
 
 import Basics
 import Bytes
 import Environment
 import WireProtocol
 
-final class LoginTransport: Transport, TransportHandler {
+final class SaslClientTransport: Transport, TransportHandler {
     private enum State {
         /// Waits for a token.
         case start
@@ -16,18 +18,19 @@ final class LoginTransport: Transport, TransportHandler {
         case open
     }
 
-    /// A reply of a server before the login is never longer.
-    private static let replyMax = 1 << 20
-    /// The part of a session after which the connection logs in again.
-    private static let renewalPart = 0.9
-    /// The time that a further login has at least. The server answers earlier requests first, which may wait for records.
+    /// The maximum response size before authentication.
+    private static let maxResponseBytes = 1 << 20
+    /// The fraction of the session lifetime after which to reauthenticate.
+    private static let renewalFraction = 0.9
+    /// The minimum time reserved for reauthentication. The server first responds to earlier requests, which may be
+    /// waiting for records.
     private static let renewalTime: Duration = .seconds(2)
-    /// Servers refuse further logins that follow each other within a second.
+    /// Servers reject reauthentications that are less than a second apart.
     private static let shortestInterval: Duration = .milliseconds(1100)
-    /// No request of a client has this id, by which responses to a further login are known.
+    /// Identifies reauthentication responses; no normal request uses this ID.
     private static let correlationId: Int32 = -2
 
-    private let plain: any Transport
+    private let inner: any Transport
     private let account: SaslAccount
     private var client: SaslClient?
     private var state = State.start
@@ -36,42 +39,42 @@ final class LoginTransport: Transport, TransportHandler {
     private var waiting: [Outgoing] = []
     private var failure: NetworkError?
     private var timer: TimerToken?
-    /// Where the frames of the server end, while a further login is to come: it begins between two of them.
+    /// Tracks incoming frames if the session will expire, because reauthentication must start between two frames.
     private var boundaries: FrameBoundaries?
-    /// The time for a further login has come.
-    private var isDue = false
-    /// The first login is complete.
-    private var wasOpen = false
-    /// Whether the handler wants to receive. A further login does so in any case.
+    /// Whether to reauthenticate at the next frame boundary.
+    private var isReauthenticationDue = false
+    /// Whether initial authentication has completed.
+    private var hasAuthenticated = false
+    /// Whether the handler wants data. Reauthentication reads regardless.
     private var isReading = true
 
-    init(_ plain: any Transport, _ account: SaslAccount) {
-        self.plain = plain
+    init(_ inner: any Transport, account: SaslAccount) {
+        self.inner = inner
         self.account = account
-        assembler = FrameAssembler(lengthMax: LoginTransport.replyMax, buffers: plain.loop.buffers)
+        assembler = FrameAssembler(maxLength: SaslClientTransport.maxResponseBytes, buffers: inner.loop.buffers)
     }
 
-    var loop: any EventLoop { plain.loop }
-    var localAddress: SocketAddress { plain.localAddress }
-    var remoteAddress: SocketAddress { plain.remoteAddress }
-    var unsentCount: Int { plain.unsentCount + waiting.reduce(0) { $0 + $1.count } }
+    var loop: any EventLoop { inner.loop }
+    var localAddress: SocketAddress { inner.localAddress }
+    var remoteAddress: SocketAddress { inner.remoteAddress }
+    var unsentCount: Int { inner.unsentCount + waiting.reduce(0) { $0 + $1.count } }
 
     func start(_ handler: any TransportHandler) {
         self.handler = handler
-        plain.start(self)
+        inner.start(self)
         begin()
     }
 
-    func send(_ pieces: [Outgoing]) { if state == .open { plain.send(pieces) } else { waiting += pieces } }
+    func send(_ chunks: [Outgoing]) { if state == .open { inner.send(chunks) } else { waiting += chunks } }
 
     func setReading(_ isReading: Bool) {
         self.isReading = isReading
-        if state == .open { plain.setReading(isReading) }
+        if state == .open { inner.setReading(isReading) }
     }
 
-    func setDeferred(_ isDeferred: Bool) { plain.setDeferred(isDeferred) }
-    func closeAfterSending() { if state == .open { plain.closeAfterSending() } else { plain.close() } }
-    func close() { plain.close() }
+    func setDeferred(_ isDeferred: Bool) { inner.setDeferred(isDeferred) }
+    func closeAfterSending() { if state == .open { inner.closeAfterSending() } else { inner.close() } }
+    func close() { inner.close() }
 
     // MARK: Events
 
@@ -81,7 +84,7 @@ final class LoginTransport: Transport, TransportHandler {
         guard state == .open else { return assemble(bytes) }
         guard boundaries != nil else { return handler?.received(bytes, isInTarget: isInTarget) ?? () }
         let last = boundaries?.advance(over: bytes)
-        guard isDue, let last, last == bytes.count || !isInTarget else {
+        guard isReauthenticationDue, let last, last == bytes.count || !isInTarget else {
             return handler?.received(bytes, isInTarget: isInTarget) ?? ()
         }
         handler?.received(bytes[0..<last], isInTarget: isInTarget)
@@ -92,8 +95,11 @@ final class LoginTransport: Transport, TransportHandler {
     private func assemble(_ bytes: ByteSlice) {
         do {
             try assembler.receive(bytes, isInTarget: false) { frame in
-                // Responses to earlier requests may come while the connection logs in again.
-                guard !wasOpen || frame.count >= 4 && frame.load(Int32.self, at: 0) == LoginTransport.correlationId else {
+                // Responses to earlier requests may arrive during reauthentication.
+                guard
+                    !hasAuthenticated
+                        || frame.count >= 4 && frame.load(Int32.self, at: 0) == SaslClientTransport.correlationId
+                else {
                     return handler?.received(ByteSlice(framing: frame.array), isInTarget: false) ?? ()
                 }
                 do throws(SecurityError) {
@@ -119,40 +125,41 @@ final class LoginTransport: Transport, TransportHandler {
     }
 
     private func fail(_ text: String) {
-        failure = failure ?? NetworkError(.notAuthenticated, text)
-        plain.close()
+        failure = failure ?? NetworkError(.notAuthenticated, operation: text)
+        inner.close()
     }
 
-    // MARK: Logins
+    // MARK: Authentication
 
     private func begin() {
-        (state, isDue) = (.start, false)
-        if wasOpen {
+        state = .start
+        isReauthenticationDue = false
+        if hasAuthenticated {
             // Responses to earlier requests may have any length. The handler has its own limit.
-            assembler = FrameAssembler(lengthMax: Int(Int32.max), buffers: loop.buffers)
-            if !isReading { plain.setReading(true) }
+            assembler = FrameAssembler(maxLength: Int(Int32.max), buffers: loop.buffers)
+            if !isReading { inner.setReading(true) }
         }
-        guard let tokens = account.tokens else { return shakeHands(token: nil) }
+        guard let tokens = account.tokens else { return sendHandshake(token: nil) }
         tokens.find(on: loop) { [weak self] result in
             guard let self, self.handler != nil else { return }
             switch result {
-            case .success(let token): self.shakeHands(token: token)
+            case .success(let token): self.sendHandshake(token: token)
             case .failure(let error): self.fail("there is no token: \(error)")
             }
         }
     }
 
-    private func shakeHands(token: String?) {
+    private func sendHandshake(token: String?) {
         client = SaslClient(account, token: token)
         state = .handshake
         let request = SaslHandshakeRequest { $0.mechanism = account.mechanism.name }
-        plain.send(request.frame(version: 1, correlationId: LoginTransport.correlationId, clientId: nil))
+        inner.send(request.frame(version: 1, correlationId: SaslClientTransport.correlationId, clientId: nil))
     }
 
     private func advance(_ frame: ByteSlice) throws(SecurityError) {
         switch state {
         case .handshake:
-            let response = try decode(SaslHandshakeResponse.self, frame)
+            let response = try decode(SaslHandshakeResponse.self, frame: frame)
             guard !response.errorCode.isError else {
                 let offered = response.mechanisms.joined(separator: ", ")
                 throw SecurityError(
@@ -163,7 +170,7 @@ final class LoginTransport: Transport, TransportHandler {
             state = .exchange
             if let client { sendMessage(client.begin()) }
         case .exchange:
-            let response = try decode(SaslAuthenticateResponse.self, frame)
+            let response = try decode(SaslAuthenticateResponse.self, frame: frame)
             guard !response.errorCode.isError else {
                 throw SecurityError(response.errorMessage ?? response.errorCode.message)
             }
@@ -177,10 +184,12 @@ final class LoginTransport: Transport, TransportHandler {
 
     private func sendMessage(_ bytes: [UInt8]) {
         let request = SaslAuthenticateRequest { $0.authBytes = ByteSlice(bytes) }
-        plain.send(request.frame(version: 1, correlationId: LoginTransport.correlationId, clientId: nil))
+        inner.send(request.frame(version: 1, correlationId: SaslClientTransport.correlationId, clientId: nil))
     }
 
-    private func decode<Response: ResponseMessage>(_ type: Response.Type, _ frame: ByteSlice) throws(SecurityError) -> Response {
+    private func decode<Response: ResponseMessage>(_ type: Response.Type, frame: ByteSlice) throws(SecurityError)
+        -> Response
+    {
         do throws(DecodeError) {
             var reader = ByteReader(frame)
             _ = try ResponseHeader(from: &reader, version: Response.apiKey.responseHeaderVersion(1))
@@ -190,22 +199,26 @@ final class LoginTransport: Transport, TransportHandler {
         }
     }
 
-    /// `lifetime` is the time until the login ends; zero if it has no end.
+    /// Completes authentication. `lifetime` is the session lifetime, or zero for unlimited.
     private func finish(lifetime: Duration) {
-        (state, client, wasOpen) = (.open, nil, true)
-        if !isReading { plain.setReading(false) }
+        state = .open
+        client = nil
+        hasAuthenticated = true
+        if !isReading { inner.setReading(false) }
         boundaries = lifetime > .zero ? FrameBoundaries() : nil
         if lifetime > .zero {
-            let latest = min(lifetime * LoginTransport.renewalPart, lifetime - LoginTransport.renewalTime)
-            timer = loop.schedule(at: loop.now + max(latest, LoginTransport.shortestInterval)) { [weak self] in self?.renew() }
+            let latest = min(lifetime * SaslClientTransport.renewalFraction, lifetime - SaslClientTransport.renewalTime)
+            timer = loop.schedule(at: loop.now + max(latest, SaslClientTransport.shortestInterval)) { [weak self] in
+                self?.reauthenticate()
+            }
         }
-        let pieces = waiting
+        let chunks = waiting
         waiting = []
-        if !pieces.isEmpty { plain.send(pieces) }
+        if !chunks.isEmpty { inner.send(chunks) }
     }
 
-    private func renew() {
+    private func reauthenticate() {
         timer = nil
-        if boundaries?.isBetweenFrames ?? false { begin() } else { isDue = true }
+        if boundaries?.isBetweenFrames ?? false { begin() } else { isReauthenticationDue = true }
     }
 }

@@ -1,4 +1,4 @@
-// A password as RabbitMQ keeps it: four bytes of salt, then the digest of salt and password.
+// RabbitMQ's password hash format: four bytes of salt, then the digest of the salt and password.
 
 import Basics
 import COpenSsl
@@ -16,17 +16,19 @@ package struct SaltedPassword: Sendable {
     package let algorithm: Algorithm
     package let bytes: [UInt8]
 
-    /// Nil unless `bytes` are as long as those of `algorithm`.
+    /// Returns nil if `bytes` has the wrong length for `algorithm`.
     package init?(_ algorithm: Algorithm, bytes: [UInt8]) {
         guard bytes.count == SaltedPassword.saltSize + Int(algorithm.rawValue) / 8 else { return nil }
-        (self.algorithm, self.bytes) = (algorithm, bytes)
+        self.algorithm = algorithm
+        self.bytes = bytes
     }
 
     /// Nil on a machine without OpenSSL.
     package init?(_ algorithm: Algorithm, password: [UInt8], salt: [UInt8]? = nil) {
-        let salt = salt ?? secretBytes(SaltedPassword.saltSize)
+        let salt = salt ?? secureRandomBytes(SaltedPassword.saltSize)
         var digest = [UInt8](repeating: 0, count: Int(algorithm.rawValue) / 8)
-        guard unsafe martlet_digest(algorithm.rawValue, salt + password, salt.count + password.count, &digest) != 0 else {
+        guard unsafe martlet_digest(algorithm.rawValue, salt + password, salt.count + password.count, &digest) != 0
+        else {
             return nil
         }
         self.init(algorithm, bytes: salt + digest)
@@ -34,6 +36,6 @@ package struct SaltedPassword: Sendable {
 
     package func matches(_ password: [UInt8]) -> Bool {
         SaltedPassword(algorithm, password: password, salt: Array(bytes.prefix(SaltedPassword.saltSize)))
-            .map { areEqual($0.bytes, bytes) } ?? false
+            .map { constantTimeEquals($0.bytes, bytes) } ?? false
     }
 }

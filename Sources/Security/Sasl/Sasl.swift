@@ -1,4 +1,4 @@
-// The mechanisms by which a client logs in, for both sides of a connection.
+// The client and server sides of the SASL mechanisms PLAIN, SCRAM and OAUTHBEARER.
 
 package import Basics
 package import Environment
@@ -27,12 +27,12 @@ package enum SaslMechanism: Hashable, Sendable {
     }
 }
 
-/// Who has logged in.
+/// An authenticated user.
 package struct SaslUser: Hashable, Sendable {
     package var name: String
-    /// When the token of the user expires; nil after a login by password.
+    /// When the user's token expires. Nil for password authentication.
     package var expiresAt: Timestamp?
-    /// Whether the user has shown a delegation token.
+    /// Whether the user authenticated with a delegation token.
     package var hasDelegationToken = false
 
     package init(_ name: String, expiresAt: Timestamp? = nil, hasDelegationToken: Bool = false) {
@@ -42,27 +42,28 @@ package struct SaslUser: Hashable, Sendable {
     }
 }
 
-/// The reply of a server to one message of a login.
+/// The server's reply to one SASL message.
 package enum SaslReply: Sendable {
     case more([UInt8])
     case done([UInt8], SaslUser)
-    /// The client is refused. It is told by these bytes, and by an error after its next message.
+    /// Authentication failed. The client receives these bytes now, and an error after its next message.
     case rejected([UInt8], SecurityError)
-    /// The same message must come again when the keys were fetched.
-    case afterFetch(TokenKeys, keyId: String)
+    /// The caller must refresh the issuer's keys and then submit the same message again.
+    case afterFetch(JwksCache, keyId: String)
 }
 
-/// Who may log in at a listener.
+/// The credentials that a listener accepts.
 package struct SaslUsers: Sendable {
     /// Passwords of the mechanism PLAIN.
     package var passwords: [String: String]
     package var credential: @Sendable (ScramMechanism, String) -> ScramCredential?
-    /// The owner of a delegation token, and what its secret is checked with, by the id of the token.
-    package var delegationToken: @Sendable (ScramMechanism, String) -> (owner: SaslUser, credential: ScramCredential)? = { _, _ in
-        nil
-    }
-    /// The tokens of OAUTHBEARER; nil if the listener does not offer it.
-    package var tokens: TokenRules?
+    /// Looks up a delegation token's owner and SCRAM credential by token ID.
+    package var delegationToken: @Sendable (ScramMechanism, String) -> (owner: SaslUser, credential: ScramCredential)? =
+        { _, _ in
+            nil
+        }
+    /// Validates OAUTHBEARER tokens. Nil if the listener does not offer that mechanism.
+    package var tokens: TokenValidator?
     package var now: @Sendable () -> Timestamp
 
     package init(
@@ -75,7 +76,7 @@ package struct SaslUsers: Sendable {
     }
 }
 
-/// One login of a client.
+/// The server side of one SASL exchange.
 package struct SaslServer {
     private enum Exchange {
         case plain([String: String])
@@ -86,17 +87,17 @@ package struct SaslServer {
 
     private var exchange: Exchange
 
-    package init(_ mechanism: SaslMechanism, _ users: SaslUsers) {
+    package init(_ mechanism: SaslMechanism, users: SaslUsers) {
         switch mechanism {
         case .plain: exchange = .plain(users.passwords)
-        case .scram(let scram): exchange = .scram(ScramServer(scram, users))
+        case .scram(let scram): exchange = .scram(ScramServer(scram, users: users))
         case .bearer: exchange = users.tokens.map { .bearer(BearerServer($0, now: users.now)) } ?? .unavailable
         }
     }
 
     package mutating func respond(to message: [UInt8]) throws(SecurityError) -> SaslReply {
         switch exchange {
-        case .plain(let passwords): return .done([], SaslUser(try SaslServer.checkPlain(message, passwords)))
+        case .plain(let passwords): return .done([], SaslUser(try SaslServer.checkPlain(message, passwords: passwords)))
         case .scram(var server):
             let reply = try server.respond(to: message)
             exchange = .scram(server)
@@ -110,16 +111,17 @@ package struct SaslServer {
     }
 
     /// Checks a message of PLAIN (RFC 4616): an identity, a name and a password, with a zero byte between them.
-    private static func checkPlain(_ message: [UInt8], _ passwords: [String: String]) throws(SecurityError) -> String {
+    private static func checkPlain(_ message: [UInt8], passwords: [String: String]) throws(SecurityError) -> String {
         let parts = message.split(separator: 0, omittingEmptySubsequences: false).map { Array($0) }
-        guard parts.count == 3, let user = String(validating: parts[1], as: UTF8.self), !user.isEmpty, !parts[2].isEmpty else {
+        guard parts.count == 3, let user = String(validating: parts[1], as: UTF8.self), !user.isEmpty, !parts[2].isEmpty
+        else {
             throw SecurityError("a malformed message of PLAIN")
         }
-        guard parts[0].isEmpty || parts[0] == parts[1] else { throw SecurityError.otherUser }
+        guard parts[0].isEmpty || parts[0] == parts[1] else { throw SecurityError.identityMismatch }
         _ = try Principal(checked: user)
-        // Strings with the same accents are equal, and their bytes may differ.
+        // Compare bytes, because Swift treats canonically equivalent Unicode strings as equal.
         guard let index = passwords.index(forKey: user), passwords[index].key.utf8.elementsEqual(user.utf8),
-            areEqual(Array(passwords[index].value.utf8), parts[2])
+            constantTimeEquals(Array(passwords[index].value.utf8), parts[2])
         else {
             throw SecurityError("an unknown user or a wrong password: \(user)")
         }
@@ -127,7 +129,7 @@ package struct SaslServer {
     }
 }
 
-/// The account by which this process logs in at servers.
+/// The credentials that this process uses to authenticate to servers.
 package struct SaslAccount: Sendable {
     package var mechanism: SaslMechanism
     package var user: String
@@ -143,23 +145,28 @@ package struct SaslAccount: Sendable {
         self.password = password
     }
 
-    /// `entry` is that of `sasl.jaas.config`, and `value` returns the values of other keys.
+    /// `entry` is the parsed `sasl.jaas.config`, and `value` looks up other settings.
     package init(
-        _ mechanism: SaslMechanism, _ entry: JaasEntry?, files: any FileSystem, clock: any Clock, value: (String) -> String?
+        _ mechanism: SaslMechanism, entry: JaasEntry?, files: any FileSystem, clock: any Clock,
+        value: (String) -> String?
     ) throws(SecurityError) {
         if mechanism == .bearer {
             self.init(.bearer, user: "", password: "")
             tokens = try TokenSource(options: entry?.options ?? [:], files: files, clock: clock, value: value)
             return
         }
-        guard let entry else { throw SecurityError("the login needs sasl.username and sasl.password, or sasl.jaas.config") }
-        guard let account = entry.account else { throw SecurityError("sasl.jaas.config: username and password are missing") }
+        guard let entry else {
+            throw SecurityError("the login needs sasl.username and sasl.password, or sasl.jaas.config")
+        }
+        guard let account = entry.account else {
+            throw SecurityError("sasl.jaas.config: username and password are missing")
+        }
         self.init(mechanism, user: account.user, password: account.password)
         isDelegationToken = entry.options["tokenauth"]?.lowercased() == "true"
     }
 }
 
-/// One login of this process.
+/// The client side of one SASL exchange.
 package struct SaslClient {
     private let first: [UInt8]
     private var scram: ScramClient?
@@ -182,7 +189,7 @@ package struct SaslClient {
 
     package func begin() -> [UInt8] { first }
 
-    /// Returns the next message; nil if the login is complete.
+    /// Returns the next message, or nil when authentication is complete.
     package mutating func respond(to message: [UInt8]) throws(SecurityError) -> [UInt8]? {
         // The message is empty if the server accepts the token; otherwise it has the error.
         if isBearer { return message.isEmpty ? nil : BearerMessage.errorConfirmation }
@@ -191,7 +198,7 @@ package struct SaslClient {
 }
 
 extension SecurityError {
-    /// SASL lets a client log in as one user to act as another one. Nobody may do that here.
-    static let otherUser = SecurityError(
+    /// SASL lets a client authenticate as one user and act as another. Martlet does not allow that.
+    static let identityMismatch = SecurityError(
         "the login asks for another user than that of its credentials; leave the authorization identity empty")
 }

@@ -1,5 +1,5 @@
-// Names of users in messages of SCRAM and OAUTHBEARER (RFC 5802, 5.1), where a comma is =2C and an equals sign =3D. Bytes are compared, and
-// never characters: an accent may follow a comma, which Swift takes for one character then.
+// Escapes user names in SCRAM and OAUTHBEARER messages (RFC 5802, 5.1): a comma becomes =2C and an equals sign =3D.
+// This works on bytes, because Swift treats a comma followed by a combining accent as one character.
 
 enum SaslName {
     private static let equals = UInt8(ascii: "=")
@@ -15,8 +15,8 @@ enum SaslName {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    /// Clients that escape nothing are served, too: an equals sign before other letters is one.
-    static func read(_ text: some StringProtocol) -> String {
+    /// Unescapes a name. Any other equals sign is kept literally, to support clients that do not escape.
+    static func unescaped(_ text: some StringProtocol) -> String {
         var bytes: [UInt8] = []
         var rest = Array(text.utf8)[...]
         while let byte = rest.popFirst() {

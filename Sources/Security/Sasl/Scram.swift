@@ -16,7 +16,7 @@ package enum ScramMechanism: Int8, Sendable, CaseIterable {
     package var name: String { "SCRAM-SHA-\(bits)" }
     private var bits: Int32 { self == .sha512 ? 512 : 256 }
 
-    /// How often a password may be hashed.
+    /// The allowed range of iteration counts.
     package static let iterations = 4096...16384
 
     private func digest(_ fill: (inout [UInt8]) -> Int32) throws(SecurityError) -> [UInt8] {
@@ -29,11 +29,11 @@ package enum ScramMechanism: Int8, Sendable, CaseIterable {
         try digest { unsafe martlet_digest(bits, bytes, bytes.count, &$0) }
     }
 
-    func hmac(_ key: [UInt8], _ bytes: [UInt8]) throws(SecurityError) -> [UInt8] {
+    func hmac(_ key: [UInt8], bytes: [UInt8]) throws(SecurityError) -> [UInt8] {
         try digest { unsafe martlet_hmac(bits, key, key.count, bytes, bytes.count, &$0) }
     }
 
-    package func salted(_ password: String, _ salt: [UInt8], iterations: Int) throws(SecurityError) -> [UInt8] {
+    package func salted(_ password: String, salt: [UInt8], iterations: Int) throws(SecurityError) -> [UInt8] {
         let password = Array(password.utf8)
         return try digest {
             unsafe martlet_derive(bits, password, password.count, salt, salt.count, Int32(clamping: iterations), &$0)
@@ -41,11 +41,11 @@ package enum ScramMechanism: Int8, Sendable, CaseIterable {
     }
 }
 
-/// What a server keeps of a password.
+/// The password verifier that a server stores.
 package struct ScramCredential: Hashable, Sendable {
     package static let saltSize = 24
-    /// How often `martlet user` hashes a password.
-    package static let usualIterations = 8192
+    /// The iteration count that `martlet user` uses.
+    package static let defaultIterations = 8192
 
     package var salt: [UInt8]
     package var storedKey: [UInt8]
@@ -62,34 +62,34 @@ package struct ScramCredential: Hashable, Sendable {
     package init(
         _ mechanism: ScramMechanism, saltedPassword: [UInt8], salt: [UInt8], iterations: Int
     ) throws(SecurityError) {
-        let clientKey = try mechanism.hmac(saltedPassword, Array("Client Key".utf8))
+        let clientKey = try mechanism.hmac(saltedPassword, bytes: Array("Client Key".utf8))
         self.init(
             salt: salt, storedKey: try mechanism.hash(clientKey),
-            serverKey: try mechanism.hmac(saltedPassword, Array("Server Key".utf8)), iterations: iterations)
+            serverKey: try mechanism.hmac(saltedPassword, bytes: Array("Server Key".utf8)), iterations: iterations)
     }
 }
 
-/// Bytes that nobody can foresee.
-package func secretBytes(_ count: Int) -> [UInt8] {
+/// Returns cryptographically secure random bytes.
+package func secureRandomBytes(_ count: Int) -> [UInt8] {
     var generator = SystemRandomNumberGenerator()
     return (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
 }
 
 /// Compares in a time that does not depend on the first difference.
-package func areEqual(_ left: [UInt8], _ right: [UInt8]) -> Bool {
+package func constantTimeEquals(_ left: [UInt8], _ right: [UInt8]) -> Bool {
     guard left.count == right.count else { return false }
     return zip(left, right).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
 }
 
 /// The parts of a message: `r=…,s=…,i=…`.
 struct ScramMessage {
-    private static let lengthMax = 1 << 16
+    private static let maxLength = 1 << 16
 
     let bytes: [UInt8]
     private let parts: [(name: String, value: String)]
 
     init?(_ bytes: some Collection<UInt8>) {
-        guard bytes.count <= ScramMessage.lengthMax else { return nil }
+        guard bytes.count <= ScramMessage.maxLength else { return nil }
         self.bytes = Array(bytes)
         var parts: [(name: String, value: String)] = []
         for part in bytes.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {
@@ -113,90 +113,97 @@ struct ScramMessage {
     }
 }
 
-/// One login of a client.
+/// The server side of one SCRAM exchange.
 struct ScramServer {
     let mechanism: ScramMechanism
     let users: SaslUsers
     private var serverNonce = ""
     /// The client's first message without its header, and the reply to it. `user` is nil for one that is unknown.
-    private var opening: (name: String, credential: ScramCredential, user: SaslUser?, messages: [UInt8])?
+    private var firstRound: (name: String, credential: ScramCredential, user: SaslUser?, messages: [UInt8])?
 
-    init(_ mechanism: ScramMechanism, _ users: SaslUsers) {
+    init(_ mechanism: ScramMechanism, users: SaslUsers) {
         self.mechanism = mechanism
         self.users = users
     }
 
     mutating func respond(to message: [UInt8]) throws(SecurityError) -> SaslReply {
-        opening == nil ? .more(try begin(message)) : try finish(message)
+        firstRound == nil ? .more(try begin(message)) : try finish(message)
     }
 
     private mutating func begin(_ message: [UInt8]) throws(SecurityError) -> [UInt8] {
         let malformed = SecurityError("a malformed first message of \(mechanism.name)")
-        // First `n`, for a client without channel binding, then another identity, which may be empty.
+        // The GS2 header: "n" for no channel binding, then an optional authorization identity.
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
-        guard parts.count == 3, parts[0].elementsEqual("n".utf8), let first = ScramMessage(parts[2]), let escaped = first["n"],
+        guard parts.count == 3, parts[0].elementsEqual("n".utf8), let first = ScramMessage(parts[2]),
+            let escaped = first["n"],
             let clientNonce = first["r"], !clientNonce.isEmpty
         else { throw malformed }
-        let user = try Principal(checked: SaslName.read(escaped)).name
+        let user = try Principal(checked: SaslName.unescaped(escaped)).name
         guard parts[1].isEmpty || parts[1].elementsEqual("a=\(escaped)".utf8) else {
-            throw SecurityError.otherUser
+            throw SecurityError.identityMismatch
         }
         let known = find(user, isDelegationToken: first["tokenauth"]?.lowercased() == "true")
-        let used = if let known { known.credential } else { try standIn(for: user) }
-        serverNonce = Base64.encode(secretBytes(24))
+        let used = if let known { known.credential } else { try fakeCredential(for: user) }
+        serverNonce = Base64.encode(secureRandomBytes(24))
         let reply = Array("r=\(clientNonce)\(serverNonce),s=\(Base64.encode(used.salt)),i=\(used.iterations)".utf8)
-        opening = (user, used, known?.owner, first.bytes + [UInt8(ascii: ",")] + reply)
+        firstRound = (user, used, known?.owner, first.bytes + [UInt8(ascii: ",")] + reply)
         return reply
     }
 
-    /// Finds the user `name`, or the owner of the delegation token with this id (KIP-48). Clients that cannot say that they have a token,
-    /// such as those of librdkafka, may show one all the same.
+    /// Finds the user `name`, or the owner of the delegation token with that ID (KIP-48). Falls back to tokens for
+    /// clients such as librdkafka that cannot send the tokenauth extension.
     private func find(_ name: String, isDelegationToken: Bool) -> (owner: SaslUser, credential: ScramCredential)? {
-        if !isDelegationToken, let credential = users.credential(mechanism, name) { return (SaslUser(name), credential) }
+        if !isDelegationToken, let credential = users.credential(mechanism, name) {
+            return (SaslUser(name), credential)
+        }
         return users.delegationToken(mechanism, name)
     }
 
-    private static let secret = secretBytes(32)
+    private static let secret = secureRandomBytes(32)
 
-    /// Returns a credential for an unknown user, always the same one: otherwise the reply would show which users exist. Its salt
-    /// and number of iterations look like those that `martlet user` and `martlet storage format` make.
-    private func standIn(for user: String) throws(SecurityError) -> ScramCredential {
-        let digest = try mechanism.hmac(ScramServer.secret, Array(user.utf8))
+    /// Returns a stable fake credential for an unknown user, so that the reply does not reveal which users exist. Its
+    /// salt and iteration count resemble those from `martlet user` and `martlet storage format`.
+    private func fakeCredential(for user: String) throws(SecurityError) -> ScramCredential {
+        let digest = try mechanism.hmac(ScramServer.secret, bytes: Array(user.utf8))
         return ScramCredential(
-            salt: Array(digest.prefix(ScramCredential.saltSize)), storedKey: ScramServer.secret, serverKey: ScramServer.secret,
-            iterations: (digest.last ?? 0) % 8 == 0 ? ScramMechanism.iterations.lowerBound : ScramCredential.usualIterations)
+            salt: Array(digest.prefix(ScramCredential.saltSize)), storedKey: ScramServer.secret,
+            serverKey: ScramServer.secret,
+            iterations: (digest.last ?? 0) % 8 == 0
+                ? ScramMechanism.iterations.lowerBound : ScramCredential.defaultIterations)
     }
 
     private func finish(_ message: [UInt8]) throws(SecurityError) -> SaslReply {
-        guard let opening, let final = ScramMessage(message), let nonce = final["r"], let proof = final.decoded("p"),
+        guard let firstRound, let final = ScramMessage(message), let nonce = final["r"], let proof = final.decoded("p"),
             let unproved = final.withoutProof
         else { throw SecurityError("a malformed last message of \(mechanism.name)") }
         // Old releases of librdkafka send their own part of the nonce twice, so that only its end can be compared.
         guard nonce.hasSuffix(serverNonce) else { throw SecurityError("a wrong nonce") }
-        let signed = opening.messages + [UInt8(ascii: ",")] + unproved
-        let signature = try mechanism.hmac(opening.credential.storedKey, signed)
+        let signed = firstRound.messages + [UInt8(ascii: ",")] + unproved
+        let signature = try mechanism.hmac(firstRound.credential.storedKey, bytes: signed)
         guard proof.count == signature.count else { throw SecurityError("a malformed proof") }
         let clientKey = zip(proof, signature).map { $0 ^ $1 }
-        guard areEqual(try mechanism.hash(clientKey), opening.credential.storedKey), let user = opening.user else {
-            throw SecurityError("an unknown user or a wrong password: \(opening.name)")
+        guard constantTimeEquals(try mechanism.hash(clientKey), firstRound.credential.storedKey),
+            let user = firstRound.user
+        else {
+            throw SecurityError("an unknown user or a wrong password: \(firstRound.name)")
         }
-        let verifier = try mechanism.hmac(opening.credential.serverKey, signed)
+        let verifier = try mechanism.hmac(firstRound.credential.serverKey, bytes: signed)
         return .done(Array("v=\(Base64.encode(verifier))".utf8), user)
     }
 }
 
-/// The login of this process at a server.
+/// The client side of one SCRAM exchange.
 struct ScramClient {
-    /// A server could keep a client busy with more. With fewer than `ScramMechanism.iterations`, whoever gets the proof could try
-    /// passwords at a high rate.
-    private static let iterationsMax = 1_000_000
+    /// Limits the CPU time that a server can demand. The lower bound of `ScramMechanism.iterations` is enforced too,
+    /// because a low count would let anyone with the proof guess passwords quickly.
+    private static let maxIterations = 1_000_000
 
     let mechanism: ScramMechanism
     let user: String
     let password: String
     /// Whether these are the id and the secret of a delegation token.
     let isDelegationToken: Bool
-    private let nonce = Base64.encode(secretBytes(24))
+    private let nonce = Base64.encode(secureRandomBytes(24))
     private var verifier: [UInt8]?
 
     init(_ mechanism: ScramMechanism, user: String, password: String, isDelegationToken: Bool) {
@@ -216,26 +223,27 @@ struct ScramClient {
     mutating func respond(to message: [UInt8]) throws(SecurityError) -> [UInt8]? {
         guard let reply = ScramMessage(message) else { throw SecurityError("the server sent a malformed message") }
         if let verifier {
-            guard let shown = reply.decoded("v"), areEqual(shown, verifier) else {
+            guard let shown = reply.decoded("v"), constantTimeEquals(shown, verifier) else {
                 throw SecurityError("the server does not know the password, so it may be another one")
             }
             return nil
         }
-        guard let whole = reply["r"], whole.hasPrefix(nonce), whole.count > nonce.count, let salt = reply.decoded("s"),
+        guard let combinedNonce = reply["r"], combinedNonce.hasPrefix(nonce), combinedNonce.count > nonce.count,
+            let salt = reply.decoded("s"),
             let iterations = reply["i"].flatMap({ Int($0) })
         else { throw SecurityError("the server sent a malformed message") }
-        let allowed = ScramMechanism.iterations.lowerBound...ScramClient.iterationsMax
+        let allowed = ScramMechanism.iterations.lowerBound...ScramClient.maxIterations
         guard allowed.contains(iterations) else {
             throw SecurityError(
                 "the server wants the password to be hashed \(iterations) times; expected \(allowed.lowerBound) to"
                     + " \(allowed.upperBound). With fewer, a false server could find the password")
         }
-        let salted = try mechanism.salted(password, salt, iterations: iterations)
-        let clientKey = try mechanism.hmac(salted, Array("Client Key".utf8))
-        let final = "c=biws,r=\(whole)"
+        let salted = try mechanism.salted(password, salt: salt, iterations: iterations)
+        let clientKey = try mechanism.hmac(salted, bytes: Array("Client Key".utf8))
+        let final = "c=biws,r=\(combinedNonce)"
         let signed = Array("\(first),".utf8) + reply.bytes + Array(",\(final)".utf8)
-        let signature = try mechanism.hmac(try mechanism.hash(clientKey), signed)
-        verifier = try mechanism.hmac(try mechanism.hmac(salted, Array("Server Key".utf8)), signed)
+        let signature = try mechanism.hmac(try mechanism.hash(clientKey), bytes: signed)
+        verifier = try mechanism.hmac(try mechanism.hmac(salted, bytes: Array("Server Key".utf8)), bytes: signed)
         return Array("\(final),p=\(Base64.encode(zip(clientKey, signature).map { $0 ^ $1 }))".utf8)
     }
 }

@@ -1,15 +1,17 @@
-// The subject of a certificate as text, exactly as Java writes it (RFC 2253), since access rules and `super.users` name principals in
-// that form. What would not be exact is refused: two names must never become one.
+// Formats a certificate subject exactly as Java does (RFC 2253), because ACLs and `super.users` name principals in that
+// form. Subjects that cannot be represented exactly are rejected, so that two never map to the same principal.
 
 import Basics
 
 package enum CertificateName {
-    /// Attributes that Java writes by name. All others are written by number, and their values in hexadecimal digits.
+    /// Attributes that Java writes by name. All others are written as an OID with a hexadecimal value.
     private static let names = [
-        "2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU", "2.5.4.9": "STREET",
+        "2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU",
+        "2.5.4.9": "STREET",
         "0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
     ]
-    /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, whose bytes Java takes for UTF-8.
+    /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, whose bytes Java
+    /// takes for UTF-8.
     private static let textTags: Set<UInt8> = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e]
 
     /// Returns the text of a name in DER, its last part first.
@@ -23,16 +25,16 @@ package enum CertificateName {
             while !set.isAtEnd { attributes.append(try attribute(try set.content(tag: 0x30))) }
             parts.append(attributes.joined(separator: "+"))
         }
-        guard outer.isAtEnd else { throw DerReader.damage }
+        guard outer.isAtEnd else { throw DerReader.malformedError }
         let text = parts.reversed().joined(separator: ",")
         return try Principal(checked: text).name
     }
 
     private static func attribute(_ bytes: ArraySlice<UInt8>) throws(SecurityError) -> String {
         var reader = DerReader(bytes)
-        let type = try number(try reader.content(tag: 0x06))
+        let type = try objectIdentifier(try reader.content(tag: 0x06))
         let value = try reader.element()
-        guard reader.isAtEnd else { throw DerReader.damage }
+        guard reader.isAtEnd else { throw DerReader.malformedError }
         guard let name = names[type], textTags.contains(value.tag) else {
             return "\(names[type] ?? type)=#" + value.whole.map(hexadecimal).joined()
         }
@@ -45,7 +47,7 @@ package enum CertificateName {
     private static func hexadecimal(_ byte: UInt8) -> String { (byte < 16 ? "0" : "") + String(byte, radix: 16) }
 
     private static func escaped(_ text: String) -> String {
-        // Characters may consist of a sign that needs a backslash, and an accent.
+        // Work on scalars, because a symbol that needs escaping can combine with an accent into one character.
         let scalars = Array(text.unicodeScalars)
         let isSpace = { (scalar: Unicode.Scalar) in scalar == " " || scalar == "\r" }
         let start = scalars.firstIndex { !isSpace($0) } ?? scalars.count
@@ -63,17 +65,19 @@ package enum CertificateName {
     }
 
     /// Returns an object identifier with dots.
-    private static func number(_ bytes: ArraySlice<UInt8>) throws(SecurityError) -> String {
+    private static func objectIdentifier(_ bytes: ArraySlice<UInt8>) throws(SecurityError) -> String {
         var parts: [UInt64] = []
         var value: UInt64 = 0
         for byte in bytes {
-            guard value >> 57 == 0 else { throw DerReader.damage }
+            guard value >> 57 == 0 else { throw DerReader.malformedError }
             value = value << 7 | UInt64(byte & 0x7f)
             guard byte & 0x80 == 0 else { continue }
             parts.append(value)
             value = 0
         }
-        guard let first = parts.first, bytes.last.map({ $0 & 0x80 == 0 }) ?? false else { throw DerReader.damage }
+        guard let first = parts.first, bytes.last.map({ $0 & 0x80 == 0 }) ?? false else {
+            throw DerReader.malformedError
+        }
         let root = min(first / 40, 2)
         return ([root, first - root * 40] + parts.dropFirst()).map { "\($0)" }.joined(separator: ".")
     }
@@ -81,7 +85,7 @@ package enum CertificateName {
 
 /// Reads elements of ASN.1 in DER, one after the other.
 struct DerReader {
-    static let damage = SecurityError("the name in the certificate cannot be read")
+    static let malformedError = SecurityError("the name in the certificate cannot be read")
 
     private var rest: ArraySlice<UInt8>
 
@@ -90,17 +94,20 @@ struct DerReader {
     var isAtEnd: Bool { rest.isEmpty }
 
     /// Returns the next element: all its bytes, and those after tag and length.
-    mutating func element() throws(SecurityError) -> (tag: UInt8, whole: ArraySlice<UInt8>, content: ArraySlice<UInt8>) {
+    mutating func element() throws(SecurityError) -> (tag: UInt8, whole: ArraySlice<UInt8>, content: ArraySlice<UInt8>)
+    {
         let all = rest
-        guard rest.count >= 2, let tag = rest.popFirst(), let first = rest.popFirst() else { throw DerReader.damage }
+        guard rest.count >= 2, let tag = rest.popFirst(), let first = rest.popFirst() else {
+            throw DerReader.malformedError
+        }
         var length = Int(first)
         if first >= 0x80 {
             let count = Int(first & 0x7f)
-            guard (1...4).contains(count), rest.count >= count else { throw DerReader.damage }
+            guard (1...4).contains(count), rest.count >= count else { throw DerReader.malformedError }
             length = rest.prefix(count).reduce(0) { $0 << 8 | Int($1) }
             rest = rest.dropFirst(count)
         }
-        guard length <= rest.count else { throw DerReader.damage }
+        guard length <= rest.count else { throw DerReader.malformedError }
         let content = rest.prefix(length)
         rest = rest.dropFirst(length)
         return (tag, all.prefix(upTo: content.endIndex), content)
@@ -109,7 +116,7 @@ struct DerReader {
     /// Returns the content of the next element, which must have `tag`.
     mutating func content(tag: UInt8) throws(SecurityError) -> ArraySlice<UInt8> {
         let next = try element()
-        guard next.tag == tag else { throw DerReader.damage }
+        guard next.tag == tag else { throw DerReader.malformedError }
         return next.content
     }
 }

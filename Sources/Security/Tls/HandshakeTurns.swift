@@ -1,41 +1,42 @@
-// The order of the handshakes of one event loop. Each takes some milliseconds of the processor, and many clients connect at once when a
-// node comes back. The loop does one in a turn, so that who is connected waits for no more than that.
+// Limits an event loop to starting one TLS handshake per iteration. Each takes milliseconds of CPU time, and many
+// clients connect at once after a restart. With this limit, established connections wait for at most one handshake.
 
 import Basics
 import Environment
 
 /// Used only inside its event loop.
-final class HandshakeTurns {
+final class HandshakeScheduler {
     private let loop: any EventLoop
     private var waiting: [() -> Bool] = []
-    /// Those before it in `waiting` are done.
+    /// The index of the next step in `waiting`.
     private var head = 0
-    /// A handshake was done, and the next one needs a later turn.
-    private var isTaken = false
+    /// Whether a handshake has run in this iteration.
+    private var hasRunThisIteration = false
 
     init(_ loop: any EventLoop) { self.loop = loop }
 
-    /// Runs `step` now, or after all that wait, in a later turn. It returns false if it had nothing to do any more.
+    /// Runs `step` now, or queues it for a later iteration. `step` returns false if it no longer had work to do.
     func run(_ step: @escaping () -> Bool) {
-        if isTaken { return waiting.append(step) }
-        if step() { endTurn() }
+        if hasRunThisIteration { return waiting.append(step) }
+        if step() { yieldIteration() }
     }
 
-    private func endTurn() {
-        isTaken = true
-        // Later than now, since the timers of now belong to this turn.
+    private func yieldIteration() {
+        hasRunThisIteration = true
+        // A timer that is already due would run in this iteration, so schedule it slightly later.
         _ = loop.schedule(at: loop.now + Duration.nanoseconds(1)) { [self] in next() }
     }
 
     private func next() {
-        isTaken = false
+        hasRunThisIteration = false
         while head < waiting.count {
             let step = waiting[head]
-            // What has run keeps nothing alive.
+            // Release the closure's captures.
             waiting[head] = { false }
             head += 1
-            if step() { return endTurn() }
+            if step() { return yieldIteration() }
         }
-        (waiting, head) = ([], 0)
+        waiting = []
+        head = 0
     }
 }

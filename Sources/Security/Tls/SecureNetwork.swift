@@ -1,26 +1,26 @@
-// A network whose connections are encrypted: the same as another one, with TLS on top.
+// A `Network` wrapper that adds TLS to every connection.
 
 package import Basics
 package import Environment
 import Synchronization
 
-/// Returns who has shown the certificate with the name `subject`, in DER. An error closes the connection.
-package typealias Identification = @Sendable (_ subject: [UInt8]) throws(SecurityError) -> Principal
+/// Maps a client certificate's DER-encoded subject to a principal. An error closes the connection.
+package typealias CertificatePrincipalMapper = @Sendable (_ subject: [UInt8]) throws(SecurityError) -> Principal
 
 package final class SecureNetwork: Network {
     private let plain: any Network
     private let server: Mutex<TlsContext?>
     private let client: Mutex<TlsContext>
-    private let identify: Identification
+    private let identify: CertificatePrincipalMapper
     /// Called inside the loop of a connection whose handshake has failed, with the address of the peer and the reason.
     private let onFailure: @Sendable (SocketAddress, NetworkError) -> Void
-    /// Of each event loop that has accepted a connection, by its index.
-    private let turns = Mutex<[Int: Confined<HandshakeTurns>]>([:])
+    /// One scheduler per event loop that has accepted a connection, by loop index.
+    private let schedulers = Mutex<[Int: Confined<HandshakeScheduler>]>([:])
 
     /// `server` is needed to listen.
     package init(
         _ plain: any Network, server: TlsContext?, client: TlsContext,
-        identify: @escaping Identification = { (subject) throws(SecurityError) in
+        identify: @escaping CertificatePrincipalMapper = { (subject) throws(SecurityError) in
             Principal(user: try CertificateName.text(subject))
         },
         onFailure: @escaping @Sendable (SocketAddress, NetworkError) -> Void = { _, _ in }
@@ -32,7 +32,7 @@ package final class SecureNetwork: Network {
         self.onFailure = onFailure
     }
 
-    /// New connections have these certificates; open ones keep theirs.
+    /// Replaces the certificates for new connections. Open connections are unaffected.
     package func replace(server: TlsContext?, client: TlsContext) {
         self.server.withLock { $0 = server }
         self.client.withLock { $0 = client }
@@ -44,22 +44,23 @@ package final class SecureNetwork: Network {
         try plain.listen(address) { [self] transport in
             guard let context = server.withLock(\.self),
                 let secure = SecureTransport(
-                    transport, context, side: .server(identify, turns(of: transport.loop)), onFailure: onFailure)
+                    transport, context: context, side: .server(identify, schedulers(of: transport.loop)),
+                    onFailure: onFailure)
             else { return transport.close() }
             accept(secure)
         }
     }
 
-    private func turns(of loop: any EventLoop) -> HandshakeTurns {
-        turns.withLock { turns in
-            if let known = turns[loop.index] { return known }
-            let made = Confined(HandshakeTurns(loop), to: loop)
-            turns[loop.index] = made
+    private func schedulers(of loop: any EventLoop) -> HandshakeScheduler {
+        schedulers.withLock { schedulers in
+            if let known = schedulers[loop.index] { return known }
+            let made = Confined(HandshakeScheduler(loop), to: loop)
+            schedulers[loop.index] = made
             return made
         }.value
     }
 
-    package func requireFree(_ address: SocketAddress) throws(NetworkError) { try plain.requireFree(address) }
+    package func checkAvailable(_ address: SocketAddress) throws(NetworkError) { try plain.checkAvailable(address) }
 
     package func addresses(of name: String) throws(NetworkError) -> [String] { try plain.addresses(of: name) }
 
@@ -70,9 +71,9 @@ package final class SecureNetwork: Network {
         let context = client.withLock(\.self)
         plain.connect(address, on: loop) { result in
             guard case .success(let transport) = result else { return completion(result) }
-            guard let secure = SecureTransport(transport, context, side: .client(of: address.host)) else {
+            guard let secure = SecureTransport(transport, context: context, side: .client(of: address.host)) else {
                 transport.close()
-                return completion(.failure(NetworkError(.insecure, TlsContext.lastError())))
+                return completion(.failure(NetworkError(.insecure, operation: TlsContext.lastError())))
             }
             completion(.success(secure))
         }

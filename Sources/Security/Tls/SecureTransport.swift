@@ -1,8 +1,11 @@
-// One connection with TLS, on top of another connection. Used only inside its event loop.
+// A TLS connection layered on another transport.
 //
-// OpenSSL never sees the socket: it reads what the other connection has received from there, and writes what is for the peer into the block
-// that is sent. So an idle connection has no buffer. Ranges of files are read piece by piece, so that a connection holds no more than
-// `encryptedMax` bytes of them. Where the kernel can encrypt, it takes over sending with the first long range, which then goes by `sendfile`.
+// OpenSSL never touches the socket. It reads directly from the underlying transport's receive buffers and writes into
+// the buffers that are sent, so an idle connection holds no buffer. File regions are read in chunks, so a connection
+// buffers at most `maxUnsentCiphertext` bytes of them. If kernel TLS is available, it takes over sending at the first
+// large file region, which enables `sendfile`.
+//
+// Owner: the transport's event loop.
 
 import Basics
 import Bytes
@@ -14,36 +17,36 @@ final class SecureTransport: Transport, TransportHandler {
     enum Side {
         /// Connects to the server that must have a certificate for this name.
         case client(of: String)
-        case server(Identification, HandshakeTurns)
+        case server(CertificatePrincipalMapper, HandshakeScheduler)
     }
 
     private enum State {
         case handshake, open, closed
     }
 
-    /// Who encrypts.
+    /// The component that encrypts outgoing data.
     private enum Sender {
-        /// OpenSSL, until the kernel is asked.
+        /// OpenSSL; kernel TLS has not been tried yet.
         case library
-        case libraryForGood
+        case libraryOnly
         case kernel
     }
 
     /// The time that a peer has for its handshake.
     private static let handshakeTimeout: Duration = .seconds(10)
-    /// While the other connection has so many unsent bytes, nothing more is encrypted.
-    private static let encryptedMax = 256 << 10
-    /// TLS has responses of its own. A peer that asks for so many bytes of them and does not read them is closed.
-    private static let unreadMax = 1 << 20
-    /// A key encrypts no more than this, as in Java. AES-GCM is safe for some times as much.
-    private static let keyMax = 1 << 37
-    /// The greatest number of bytes in one record of TLS, and what encryption adds to them at most.
+    /// Encryption pauses while the underlying transport has this many unsent bytes.
+    private static let maxUnsentCiphertext = 256 << 10
+    /// TLS generates replies of its own. A peer that triggers this many bytes of them without reading is disconnected.
+    private static let maxUnreadBytes = 1 << 20
+    /// The maximum number of bytes encrypted with one key, as in Java. AES-GCM is safe for several times as many.
+    private static let maxBytesPerKey = 1 << 37
+    /// The maximum plaintext size of a TLS record. Encryption adds at most `recordOverhead`.
     private static let recordSize = 16 << 10
     private static let recordOverhead = 128
-    /// So many bytes are received at once while the peer sends a large request, and encrypted at once.
-    private static let partSize = 4 * recordSize
-    /// No client sends more before the server has said something.
-    private static let greetingMax = 32 << 10
+    /// The chunk size for encrypting, and for receiving large requests.
+    private static let chunkSize = 4 * recordSize
+    /// The most that a client may send before the server's first handshake message.
+    private static let maxClientHelloBytes = 32 << 10
 
     private let plain: any Transport
     // Safety: freed in `deinit`, and used by this object alone.
@@ -53,36 +56,38 @@ final class SecureTransport: Transport, TransportHandler {
     private let onFailure: (SocketAddress, NetworkError) -> Void
     private(set) var principal = Principal.anonymous
     private var state = State.handshake
-    /// Whether the peer has sent anything. One that has not is no client: something looks whether the port is open.
+    /// Whether the peer has sent anything. A silent peer is treated as a port probe and is not reported.
     private var hasReceived = false
-    /// What the peer has sent and OpenSSL has not read.
+    /// Received ciphertext that OpenSSL has not consumed.
     private var input = ByteSlice.empty
-    /// The last receive was long, so that more is expected.
+    /// Whether the last read was large, which suggests that more data follows.
     private var expectsMore = false
-    /// The first bytes of the client wait for their turn since then; nil if they have not come, or had it.
+    /// When the handshake was queued in `HandshakeScheduler`. Nil if it is not queued.
     private var waitingSince: Instant?
-    private var hadTurn = false
+    private var hasStartedHandshake = false
     private var deadline = Instant.distantFuture
-    /// The bytes that the present key has encrypted.
-    private var keyCount = 0
+    /// The number of bytes encrypted with the current key.
+    private var bytesWithCurrentKey = 0
     private var sender = Sender.library
     private var handler: (any TransportHandler)?
     private var timer: TimerToken?
     private var queue: [Outgoing] = []
-    private var queuedCount = 0
+    private var queuedBytes = 0
     private var isReading = true
     private var isDraining = false
     /// Why this end has closed the connection, if not by `close`.
     private var reason: CloseReason?
 
     init?(
-        _ plain: any Transport, _ context: TlsContext, side: Side,
+        _ plain: any Transport, context: TlsContext, side: Side,
         onFailure: @escaping (SocketAddress, NetworkError) -> Void = { _, _ in }
     ) {
         let server: String? = if case .client(let name) = side { name } else { nil }
         let host = context.checksHostName ? server : nil
         let isAddress = host.map { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } } ?? false
-        guard let session = unsafe martlet_tls_session_new(context.handle, server == nil ? 1 : 0, host, isAddress ? 1 : 0) else {
+        guard
+            let session = unsafe martlet_tls_session_new(context.handle, server == nil ? 1 : 0, host, isAddress ? 1 : 0)
+        else {
             return nil
         }
         unsafe self.session = unsafe session
@@ -97,22 +102,22 @@ final class SecureTransport: Transport, TransportHandler {
     var loop: any EventLoop { plain.loop }
     var localAddress: SocketAddress { plain.localAddress }
     var remoteAddress: SocketAddress { plain.remoteAddress }
-    var unsentCount: Int { queuedCount + plain.unsentCount }
+    var unsentCount: Int { queuedBytes + plain.unsentCount }
 
     func start(_ handler: any TransportHandler) {
         self.handler = handler
         limitHandshake(to: loop.now + SecureTransport.handshakeTimeout)
         plain.start(self)
-        // A client speaks first.
+        // On the client side, this sends the ClientHello.
         advance()
     }
 
-    func send(_ pieces: [Outgoing]) {
+    func send(_ chunks: [Outgoing]) {
         guard state != .closed, !isDraining else { return }
-        if sender == .library, state == .open, unsentCount == 0 { handOver(for: pieces) }
-        guard sender != .kernel else { return sendByKernel(pieces) }
-        queue += pieces.filter { $0.count > 0 }
-        queuedCount += pieces.reduce(0) { $0 + $1.count }
+        if sender == .library, state == .open, unsentCount == 0 { tryEnableKernelTls(for: chunks) }
+        guard sender != .kernel else { return sendByKernel(chunks) }
+        queue += chunks.filter { $0.count > 0 }
+        queuedBytes += chunks.reduce(0) { $0 + $1.count }
         encryptQueue()
     }
 
@@ -132,7 +137,7 @@ final class SecureTransport: Transport, TransportHandler {
         isDraining = true
         isReading = false
         guard state == .open else { return plain.closeAfterSending() }
-        // Nobody decrypts what comes now, so that it would only fill the memory.
+        // Further input would never be decrypted and would only consume memory.
         plain.setReading(false)
         encryptQueue()
     }
@@ -144,9 +149,9 @@ final class SecureTransport: Transport, TransportHandler {
 
     // MARK: Events
 
-    /// Little at first: of a request that has to wait nothing more is received.
+    /// Starts with a small buffer, to avoid reading far into a request that has to wait.
     func receiveTarget() -> ReceiveTarget? {
-        let capacity = expectsMore ? SecureTransport.partSize : SecureTransport.recordSize
+        let capacity = expectsMore ? SecureTransport.chunkSize : SecureTransport.recordSize
         return ReceiveTarget(loop.buffers.allocate(capacity: capacity), offset: 0, capacity: capacity)
     }
 
@@ -154,26 +159,26 @@ final class SecureTransport: Transport, TransportHandler {
         hasReceived = true
         expectsMore = bytes.count >= SecureTransport.recordSize
         input = input.isEmpty ? bytes : input.joined(bytes)
-        if case .server(_, let turns) = side, state == .handshake, !hadTurn {
+        if case .server(_, let scheduler) = side, state == .handshake, !hasStartedHandshake {
             guard waitingSince == nil else {
-                if input.count > SecureTransport.greetingMax { fail("the client does not wait for an answer") }
+                if input.count > SecureTransport.maxClientHelloBytes { fail("the client does not wait for an answer") }
                 return
             }
             waitingSince = loop.now
-            turns.run { [weak self] in self?.takeTurn() ?? false }
+            scheduler.run { [weak self] in self?.startQueuedHandshake() ?? false }
         } else {
             advance()
         }
-        // The rest must not hold a whole block.
+        // Copy a small remainder, so that it does not retain a whole buffer.
         if !input.isEmpty, input.count < input.memory.capacity / 2 { input = input.joined(.empty) }
     }
 
-    /// Begins the handshake with a client. Returns false if it has gone.
-    private func takeTurn() -> Bool {
-        hadTurn = true
+    /// Starts the queued handshake. Returns false if the connection has closed.
+    private func startQueuedHandshake() -> Bool {
+        hasStartedHandshake = true
         guard state == .handshake, reason == nil, let waitingSince else { return false }
         self.waitingSince = nil
-        // The client is not to blame for this time.
+        // Don't count time in the queue against the handshake timeout.
         limitHandshake(to: deadline + (loop.now - waitingSince))
         advance()
         return true
@@ -189,11 +194,14 @@ final class SecureTransport: Transport, TransportHandler {
         state = .closed
         stopTimer()
         input = .empty
-        (queue, queuedCount) = ([], 0)
+        queue = []
+        queuedBytes = 0
         guard let handler else { return }
         self.handler = nil
         if isEarly, hasReceived {
-            onFailure(remoteAddress, NetworkError(.insecure, "the peer closed the connection during the handshake"))
+            onFailure(
+                remoteAddress, NetworkError(.insecure, operation: "the peer closed the connection during the handshake")
+            )
         }
         handler.closed(self.reason ?? reason)
     }
@@ -231,7 +239,7 @@ final class SecureTransport: Transport, TransportHandler {
         decrypt()
     }
 
-    /// Returns why the handshake has failed. Where a server has another name, its certificate has those by which it can be reached.
+    /// Describes a handshake failure. After a hostname mismatch, includes the names in the server's certificate.
     private func handshakeError() -> String {
         let text = TlsContext.lastError()
         guard case .client = side, text.hasSuffix("mismatch"),
@@ -251,7 +259,7 @@ final class SecureTransport: Transport, TransportHandler {
     /// Closes the connection after the alert for the peer, if there is one.
     private func fail(_ text: String) {
         guard state != .closed, reason == nil else { return }
-        let error = NetworkError(.insecure, text)
+        let error = NetworkError(.insecure, operation: text)
         reason = .failed(error)
         if state == .handshake, hasReceived { onFailure(remoteAddress, error) }
         sendEncrypted()
@@ -260,7 +268,7 @@ final class SecureTransport: Transport, TransportHandler {
 
     // MARK: Receiving
 
-    /// Runs `call` with what the peer has sent, and keeps what it does not read.
+    /// Runs `call` with the pending input available to OpenSSL, and keeps the unconsumed bytes.
     private func withInput<Result>(_ call: () -> Result) -> Result {
         let given = input
         let (result, rest) = unsafe given.withUnsafeBytes { bytes in
@@ -274,23 +282,27 @@ final class SecureTransport: Transport, TransportHandler {
 
     private func decrypt() {
         while state == .open, isReading, reason == nil {
-            let asked = handler?.receiveTarget()
+            let handlerTarget = handler?.receiveTarget()
             let memory =
-                asked?.memory
-                ?? loop.buffers.allocate(capacity: expectsMore ? SecureTransport.partSize : SecureTransport.recordSize)
-            let (start, room) = (asked?.offset ?? 0, min(asked?.capacity ?? memory.capacity, SecureTransport.partSize))
+                handlerTarget?.memory
+                ?? loop.buffers.allocate(capacity: expectsMore ? SecureTransport.chunkSize : SecureTransport.recordSize)
+            let start = handlerTarget?.offset ?? 0
+            let capacity = min(handlerTarget?.capacity ?? memory.capacity, SecureTransport.chunkSize)
             var end: Int32 = 0
             // Safety: the bytes belong to the handler that asked for them, or to the new block.
             let count = withInput {
-                unsafe memory.withMutableBytes(in: start..<start + room) {
+                unsafe memory.withMutableBytes(in: start..<start + capacity) {
                     unsafe martlet_tls_read(session, $0.baseAddress, $0.count, &end)
                 }
             }
-            // Before the handler makes OpenSSL forget it.
+            // Read the error before the handler can clear OpenSSL's error queue.
             let failure = end == MARTLET_TLS_FAILED ? TlsContext.lastError() : nil
-            if count > 0 { handler?.received(ByteSlice(memory, offset: start, count: count), isInTarget: asked != nil) }
+            if count > 0 {
+                handler?.received(ByteSlice(memory, offset: start, count: count), isInTarget: handlerTarget != nil)
+            }
             if let failure { fail(failure) }
-            // The handler may have stopped reading, to finish the requests that came before. The next read finds the end again.
+            // The handler may have stopped reading, to finish the requests that came before. The next read finds the
+            // end again.
             if end == MARTLET_TLS_ENDED, count > 0 { continue }
             if end == MARTLET_TLS_ENDED {
                 reason = .endOfStream
@@ -300,28 +312,29 @@ final class SecureTransport: Transport, TransportHandler {
         }
         guard state == .open else { return }
         sendEncrypted()
-        // When the kernel encrypts, the other connection has whole responses, and nothing of OpenSSL.
-        guard sender != .kernel, plain.unsentCount > SecureTransport.unreadMax else { return }
-        reason = .failed(NetworkError(.insecure, "the peer does not read what it asks for"))
+        // With kernel TLS, the unsent bytes are whole application responses rather than OpenSSL output, so the limit
+        // does not apply.
+        guard sender != .kernel, plain.unsentCount > SecureTransport.maxUnreadBytes else { return }
+        reason = .failed(NetworkError(.insecure, operation: "the peer does not read what it asks for"))
         plain.close()
     }
 
     // MARK: Sending
 
-    /// Encrypts queued data while the other connection has room.
+    /// Encrypts queued data while the underlying transport has capacity.
     private func encryptQueue() {
         guard state == .open, reason == nil else { return }
-        guard sender != .kernel else { return endByKernel() }
+        guard sender != .kernel else { return closeKernelTls() }
         var next = 0
-        while next < queue.count, plain.unsentCount < SecureTransport.encryptedMax {
-            guard let plaintext = nextPart(&next) else { break }
+        while next < queue.count, plain.unsentCount < SecureTransport.maxUnsentCiphertext {
+            guard let plaintext = nextPlaintext(&next) else { break }
             guard let encrypted = encrypt(plaintext) else { return fail(TlsContext.lastError()) }
             if !encrypted.isEmpty { plain.send([.bytes(encrypted)]) }
-            queuedCount -= plaintext.count
-            keyCount += plaintext.count
-            if keyCount > SecureTransport.keyMax {
+            queuedBytes -= plaintext.count
+            bytesWithCurrentKey += plaintext.count
+            if bytesWithCurrentKey > SecureTransport.maxBytesPerKey {
                 unsafe martlet_tls_renew_key(session)
-                keyCount = 0
+                bytesWithCurrentKey = 0
             }
             sendEncrypted()
         }
@@ -333,13 +346,13 @@ final class SecureTransport: Transport, TransportHandler {
         }
     }
 
-    /// Returns what the peer gets; nil after a failure. The rest, if there is any, is left for `sendEncrypted`.
+    /// Returns the ciphertext, or nil on failure. Any overflow is left for `sendEncrypted`.
     private func encrypt(_ plaintext: ByteSlice) -> ByteSlice? {
         let records = plaintext.count / SecureTransport.recordSize + 1
-        let room = plaintext.count + records * SecureTransport.recordOverhead
-        let memory = loop.buffers.allocate(capacity: room)
+        let capacity = plaintext.count + records * SecureTransport.recordOverhead
+        let memory = loop.buffers.allocate(capacity: capacity)
         // Safety: the block is new, and OpenSSL keeps to both ranges.
-        let count = unsafe memory.withMutableBytes(in: 0..<room) { target in
+        let count = unsafe memory.withMutableBytes(in: 0..<capacity) { target in
             unsafe plaintext.withUnsafeBytes { source in
                 unsafe martlet_tls_write(session, source.baseAddress, source.count, target.baseAddress, target.count)
             }
@@ -347,10 +360,11 @@ final class SecureTransport: Transport, TransportHandler {
         return count < 0 ? nil : ByteSlice(memory, offset: 0, count: count)
     }
 
-    /// Takes the next bytes of the queue, from the piece at `index` on; small pieces together. Nil after a failure.
-    private func nextPart(_ index: inout Int) -> ByteSlice? {
-        // Encrypted they fit into one block.
-        let whole = take(&index, limit: SecureTransport.partSize - 4 * SecureTransport.recordOverhead)
+    /// Takes the next plaintext from the queue, starting at `index` and coalescing small chunks. Returns nil on
+    /// failure.
+    private func nextPlaintext(_ index: inout Int) -> ByteSlice? {
+        // Leave space for record overhead, so that the ciphertext fits in one buffer.
+        let whole = take(&index, limit: SecureTransport.chunkSize - 4 * SecureTransport.recordOverhead)
         guard let first = whole, first.count < SecureTransport.recordSize, index < queue.count else { return whole }
         let memory = loop.buffers.allocate(capacity: SecureTransport.recordSize)
         memory.copy(first, to: 0)
@@ -363,7 +377,7 @@ final class SecureTransport: Transport, TransportHandler {
         return ByteSlice(memory, offset: 0, count: count)
     }
 
-    /// Takes up to `limit` bytes of the piece at `index`, and steps to the next one at its end.
+    /// Takes up to `limit` bytes from the chunk at `index`, and advances `index` if the chunk is exhausted.
     private func take(_ index: inout Int, limit: Int) -> ByteSlice? {
         switch queue[index] {
         case .bytes(let slice):
@@ -374,7 +388,7 @@ final class SecureTransport: Transport, TransportHandler {
             guard let file = region.source as? any File, let bytes = try? file.read(at: region.position, count: count),
                 bytes.count == count
             else {
-                reason = .failed(NetworkError(.shortFile, "read"))
+                reason = .failed(NetworkError(.shortFile, operation: "read"))
                 plain.close()
                 return nil
             }
@@ -388,45 +402,48 @@ final class SecureTransport: Transport, TransportHandler {
         }
     }
 
-    /// Sends what OpenSSL has said by itself.
+    /// Sends OpenSSL's pending output, such as handshake messages and alerts.
     private func sendEncrypted() {
         let waiting = unsafe Int(martlet_tls_waiting(session))
         guard waiting > 0 else { return }
         let memory = loop.buffers.allocate(capacity: waiting)
-        // Safety: the block is new, and has room for all.
+        // Safety: the buffer is newly allocated and large enough.
         unsafe memory.withMutableBytes(in: 0..<waiting) { unsafe martlet_tls_drain(session, $0.baseAddress) }
-        // Its alerts have numbers that the kernel has used.
+        // With kernel TLS, drop OpenSSL's alerts: the kernel has already used their sequence numbers.
         if sender != .kernel { plain.send([.bytes(ByteSlice(memory, offset: 0, count: waiting))]) }
     }
 
-    // MARK: Sending by the kernel
+    // MARK: Kernel TLS
 
-    /// Asks the kernel to encrypt from now on, if `pieces` have a range of a file that is worth it. Nothing may be unsent.
-    private func handOver(for pieces: [Outgoing]) {
+    /// Tries to enable kernel TLS if `chunks` includes a large enough file region. There must be no unsent data.
+    private func tryEnableKernelTls(for chunks: [Outgoing]) {
         guard
-            pieces.contains(where: { if case .file(let region) = $0 { region.count >= SecureTransport.recordSize } else { false } }
+            chunks.contains(where: {
+                if case .file(let region) = $0 { region.count >= SecureTransport.recordSize } else { false }
+            }
             ),
             unsafe martlet_tls_waiting(session) == 0
         else { return }
         let isTaken = plain.descriptor.map { unsafe martlet_tls_hand_over(session, $0) == 1 } ?? false
-        sender = isTaken ? .kernel : .libraryForGood
+        sender = isTaken ? .kernel : .libraryOnly
     }
 
-    /// The kernel gets no further key. So the connection ends with this one, and the client makes another.
-    private func sendByKernel(_ pieces: [Outgoing]) {
+    /// The kernel is never rekeyed, so the connection closes at the key's byte limit and the client reconnects.
+    private func sendByKernel(_ chunks: [Outgoing]) {
         guard reason == nil else { return }
-        plain.send(pieces)
-        keyCount += pieces.reduce(0) { $0 + $1.count }
-        if keyCount > SecureTransport.keyMax { closeAfterSending() }
+        plain.send(chunks)
+        bytesWithCurrentKey += chunks.reduce(0) { $0 + $1.count }
+        if bytesWithCurrentKey > SecureTransport.maxBytesPerKey { closeAfterSending() }
     }
 
-    /// While the kernel has no room for the last alert, it may hold a part of the last record, which a close would drop.
-    private func endByKernel(attemptsLeft: Int = 250) {
+    /// Sends the closing alert, retrying while the socket buffer is full. Until then the kernel may hold part of the
+    /// last record, which closing would discard.
+    private func closeKernelTls(attemptsLeft: Int = 250) {
         guard isDraining, timer == nil, plain.unsentCount == 0, let socket = plain.descriptor else { return }
         guard martlet_tls_end_in_kernel(socket) == 0, attemptsLeft > 0 else { return plain.closeAfterSending() }
         timer = loop.schedule(at: loop.now + .milliseconds(20)) { [weak self] in
             self?.timer = nil
-            self?.endByKernel(attemptsLeft: attemptsLeft - 1)
+            self?.closeKernelTls(attemptsLeft: attemptsLeft - 1)
         }
     }
 }

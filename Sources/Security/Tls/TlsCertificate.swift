@@ -1,14 +1,14 @@
-// What a node needs to know of a certificate: whose it is, the host names that it has, and when it expires.
+// An X.509 certificate's subject, host names and expiration time.
 
 package import Basics
 import COpenSsl
 
 package struct TlsCertificate: Hashable, Sendable {
-    /// The name of the owner, in DER.
+    /// The subject name, in DER.
     package let subject: [UInt8]
     /// The subject alternative names, each in DER.
     package let hostNames: Set<[UInt8]>
-    package let end: Timestamp
+    package let expiresAt: Timestamp
 
     /// `read` fills in the parts, and returns 0 if there is no certificate.
     init?(_ read: (UnsafeMutablePointer<martlet_tls_certificate>) -> Int32) {
@@ -17,7 +17,7 @@ package struct TlsCertificate: Hashable, Sendable {
         // Safety: the memory stays while the caller holds the owner of the certificate.
         subject = unsafe Array(UnsafeBufferPointer(start: found.subject, count: found.subject_size))
         let names = unsafe Array(UnsafeBufferPointer(start: found.names, count: found.names_size))
-        end = unsafe Timestamp(milliseconds: found.end * 1000)
+        expiresAt = unsafe Timestamp(milliseconds: found.end * 1000)
         hostNames = TlsCertificate.elements(names)
     }
 
@@ -30,7 +30,7 @@ package struct TlsCertificate: Hashable, Sendable {
         return found
     }
 
-    /// The name of the owner for messages.
+    /// The subject name for use in messages.
     package var name: String { (try? CertificateName.text(subject)) ?? "a name that cannot be read" }
 
     /// The first host names and addresses, for messages.
@@ -48,17 +48,18 @@ package struct TlsCertificate: Hashable, Sendable {
             default: return nil
             }
         }
-        let shown = found.sorted().prefix(TlsCertificate.shownMax)
+        let shown = found.sorted().prefix(TlsCertificate.maxShown)
         return shown + (found.count > shown.count ? ["\(found.count - shown.count) more"] : [])
     }
 
-    private static let shownMax = 5
+    private static let maxShown = 5
 
-    /// Returns why a listener with this certificate must not get `next` while it runs, or nil. Clients may rely on the name and the
-    /// host names.
+    /// Returns why a running listener cannot replace this certificate with `next`, or nil if it can. Clients may rely
+    /// on the subject and host names.
     package func rejection(of next: TlsCertificate, allowsOtherName: Bool, allowsFewerHostNames: Bool) -> String? {
         if !allowsOtherName, next.subject != subject, next.name.lowercased() != name.lowercased() {
-            return "the certificate has the name \(next.name), and the present one \(name); ssl.allow.dn.changes=true allows that"
+            return
+                "the certificate has the name \(next.name), and the present one \(name); ssl.allow.dn.changes=true allows that"
         }
         if !allowsFewerHostNames, !next.hostNames.isSuperset(of: hostNames) {
             return "the certificate lacks host names (subject alternative names) that the present one has;"

@@ -1,4 +1,5 @@
-// Loads certificates, keys and rules into OpenSSL. Connections share a context, which lives until the last of them has ended.
+// Loads certificates, keys and rules into OpenSSL. Connections share a context, which lives until the last of them has
+// ended.
 
 import COpenSsl
 
@@ -29,43 +30,52 @@ package final class TlsContext: Sendable {
         } else if !isServer || settings.clientCertificate != .none {
             _ = unsafe martlet_tls_trust_system(handle)
         }
-        let asks = isServer ? settings.clientCertificate != .none : settings.checksServer
-        unsafe martlet_tls_verify(handle, asks ? 1 : 0, settings.clientCertificate == .required ? 1 : 0)
-        if let revoked = settings.revoked, unsafe martlet_tls_revoke(handle, revoked.content, revoked.content.count) == 0 {
+        let verifiesPeer = isServer ? settings.clientCertificate != .none : settings.checksServer
+        unsafe martlet_tls_verify(handle, verifiesPeer ? 1 : 0, settings.clientCertificate == .required ? 1 : 0)
+        if let revoked = settings.revoked,
+            unsafe martlet_tls_revoke(handle, revoked.content, revoked.content.count) == 0
+        {
             throw failure(of: revoked)
         }
-        try choose(settings.ciphers, versions)
+        try configureCiphers(settings.ciphers, versions: versions)
         if let curves = settings.curves, unsafe martlet_tls_curves(handle, curves) == 0 {
             throw SecurityError("ssl.curves.list: '\(curves)' is unknown; expected names such as X25519:P-256")
         }
         if let signatures = settings.signatures, unsafe martlet_tls_signatures(handle, signatures) == 0 {
-            throw SecurityError("ssl.sigalgs.list: '\(signatures)' is unknown; expected names such as ECDSA+SHA256:RSA+SHA256")
+            throw SecurityError(
+                "ssl.sigalgs.list: '\(signatures)' is unknown; expected names such as ECDSA+SHA256:RSA+SHA256")
         }
     }
 
     deinit { unsafe martlet_tls_context_free(handle) }
 
-    /// The own certificate.
-    package var certificate: TlsCertificate? { unsafe TlsCertificate { unsafe martlet_tls_own_certificate(handle, $0) } }
+    /// This endpoint's certificate.
+    package var certificate: TlsCertificate? {
+        unsafe TlsCertificate { unsafe martlet_tls_own_certificate(handle, $0) }
+    }
 
     /// Throws if a client with `client` cannot connect to a server with `server`. Names of hosts are not compared.
     package static func requireHandshake(client: TlsContext, server: TlsContext) throws(SecurityError) {
-        guard let asking = unsafe martlet_tls_session_new(client.handle, 0, nil, 0) else { throw SecurityError(lastError()) }
-        defer { unsafe martlet_tls_session_free(asking) }
-        guard let answering = unsafe martlet_tls_session_new(server.handle, 1, nil, 0) else { throw SecurityError(lastError()) }
-        defer { unsafe martlet_tls_session_free(answering) }
+        guard let clientSession = unsafe martlet_tls_session_new(client.handle, 0, nil, 0) else {
+            throw SecurityError(lastError())
+        }
+        defer { unsafe martlet_tls_session_free(clientSession) }
+        guard let serverSession = unsafe martlet_tls_session_new(server.handle, 1, nil, 0) else {
+            throw SecurityError(lastError())
+        }
+        defer { unsafe martlet_tls_session_free(serverSession) }
         var bytes: [UInt8] = []
         // A handshake takes two rounds.
         for _ in 0..<8 {
-            let isOver = try unsafe advance(asking, &bytes)
-            let isOverThere = try unsafe advance(answering, &bytes)
-            if isOver, isOverThere { return }
+            let isClientDone = try unsafe advance(clientSession, bytes: &bytes)
+            let isServerDone = try unsafe advance(serverSession, bytes: &bytes)
+            if isClientDone, isServerDone { return }
         }
         throw SecurityError("the handshake does not end")
     }
 
-    /// Gives a session the bytes of the other one, and replaces them by those for the other one. Returns whether its handshake is complete.
-    private static func advance(_ session: OpaquePointer, _ bytes: inout [UInt8]) throws(SecurityError) -> Bool {
+    /// Feeds `bytes` to a session and replaces them with its output. Returns whether its handshake is complete.
+    private static func advance(_ session: OpaquePointer, bytes: inout [UInt8]) throws(SecurityError) -> Bool {
         let result = unsafe bytes.withUnsafeBytes { given in
             unsafe martlet_tls_give(session, given.baseAddress, given.count)
             defer { unsafe martlet_tls_take_back(session) }
@@ -84,7 +94,7 @@ package final class TlsContext: Sendable {
         return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Versions that lists copied from manuals often have, and that nobody offers any more.
+    /// Obsolete protocol versions. They are ignored because copied configurations often list them.
     private static let oldVersions: Set<String> = ["sslv2hello", "sslv3", "tlsv1", "tlsv1.1"]
 
     private static func versions(_ names: [String]) throws(SecurityError) -> (lowest: Int32, highest: Int32) {
@@ -97,7 +107,8 @@ package final class TlsContext: Sendable {
             found.append(version)
         }
         guard let lowest = found.min(), let highest = found.max() else {
-            throw SecurityError("ssl.enabled.protocols: \(names.joined(separator: ",")) are too old; expected TLSv1.2 or TLSv1.3")
+            throw SecurityError(
+                "ssl.enabled.protocols: \(names.joined(separator: ",")) are too old; expected TLSv1.2 or TLSv1.3")
         }
         return (lowest, highest)
     }
@@ -108,11 +119,11 @@ package final class TlsContext: Sendable {
         case pem, pkcs12
     }
 
-    /// The format of a store by its content, since names and configured types are often wrong: Java's keytool writes PKCS#12 into
-    /// files that are called JKS.
+    /// The format of a store by its content, since names and configured types are often wrong: Java's keytool writes
+    /// PKCS#12 into files that are called JKS.
     private static func format(_ store: TlsStore) throws(SecurityError) -> Format {
         let bytes = store.content
-        if contains(bytes, "-----BEGIN") { return .pem }
+        if contains(bytes, word: "-----BEGIN") { return .pem }
         switch Array(bytes.prefix(4)) {
         case let head where head.first == 0x30:
             guard !isCertificate(bytes) else {
@@ -136,30 +147,31 @@ package final class TlsContext: Sendable {
         return content.first == 0x30
     }
 
-    private static func contains(_ bytes: [UInt8], _ word: StaticString) -> Bool {
+    private static func contains(_ bytes: [UInt8], word: StaticString) -> Bool {
         bytes.firstRange(of: Array("\(word)".utf8)) != nil
     }
 
     private func use(_ store: TlsStore) throws(SecurityError) {
-        let works: Int32
+        let status: Int32
         switch try TlsContext.format(store) {
         case .pem:
             let key = store.key ?? store.content
-            guard store.keyPassword ?? store.password != nil || !TlsContext.contains(key, "ENCRYPTED") else {
+            guard store.keyPassword ?? store.password != nil || !TlsContext.contains(key, word: "ENCRYPTED") else {
                 throw SecurityError("the private key of \(store.source) is encrypted: set ssl.key.password")
             }
-            guard TlsContext.contains(key, "PRIVATE KEY-----") else {
-                throw SecurityError("\(store.source) has no private key; expected the certificate and its key in one file")
+            guard TlsContext.contains(key, word: "PRIVATE KEY-----") else {
+                throw SecurityError(
+                    "\(store.source) has no private key; expected the certificate and its key in one file")
             }
-            works = unsafe withPassword(store.keyPassword ?? store.password) { password in
+            status = unsafe withPassword(store.keyPassword ?? store.password) { password in
                 unsafe martlet_tls_use_pem(handle, store.content, store.content.count, key, key.count, password)
             }
         case .pkcs12:
-            works = unsafe withPassword(store.password) {
+            status = unsafe withPassword(store.password) {
                 unsafe martlet_tls_use_pkcs12(handle, store.content, store.content.count, $0)
             }
         }
-        guard works != 0 else { throw failure(of: store) }
+        guard status != 0 else { throw failure(of: store) }
     }
 
     private func trust(_ store: TlsStore) throws(SecurityError) {
@@ -174,7 +186,7 @@ package final class TlsContext: Sendable {
         guard count > 0 else { throw failure(of: store) }
     }
 
-    private func withPassword(_ password: String?, _ body: (UnsafePointer<CChar>?) -> Int32) -> Int32 {
+    private func withPassword(_ password: String?, body: (UnsafePointer<CChar>?) -> Int32) -> Int32 {
         guard let password else { return body(nil) }
         return unsafe password.withCString { unsafe body($0) }
     }
@@ -183,7 +195,8 @@ package final class TlsContext: Sendable {
     private func failure(of store: TlsStore) -> SecurityError {
         let reason = TlsContext.lastError()
         return switch reason {
-        case "mac verify failure" where store.password == nil: SecurityError("\(store.source) needs a password, and none is set")
+        case "mac verify failure" where store.password == nil:
+            SecurityError("\(store.source) needs a password, and none is set")
         case "mac verify failure": SecurityError("\(store.source): the password is wrong")
         case "unsupported":
             SecurityError(
@@ -195,41 +208,43 @@ package final class TlsContext: Sendable {
 
     // MARK: Ciphers
 
-    private static let newCiphers: Set<String> = [
+    private static let tls13Ciphers: Set<String> = [
         "TLS_AES_128_CCM_8_SHA256", "TLS_AES_128_CCM_SHA256", "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384",
         "TLS_CHACHA20_POLY1305_SHA256",
     ]
-    /// Names in Java's lists that are no ciphers.
+    /// Signaling values in Java's lists that are not actual ciphers.
     private static let signals: Set<String> = ["TLS_EMPTY_RENEGOTIATION_INFO_SCSV", "TLS_FALLBACK_SCSV"]
 
-    /// Java's names are all that is offered. Those of OpenSSL say nothing of TLS 1.3, which has ciphers of its own.
-    private func choose(_ names: [String], _ versions: (lowest: Int32, highest: Int32)) throws(SecurityError) {
+    /// Configures cipher suites. A list of Java (IANA) names is exhaustive. A list in OpenSSL syntax does not restrict
+    /// TLS 1.3, which has separate suites.
+    private func configureCiphers(_ names: [String], versions: (lowest: Int32, highest: Int32)) throws(SecurityError) {
         var older: [String] = []
         var newer: [String] = []
-        var isWhole = !names.isEmpty
+        var isExhaustive = !names.isEmpty
         for name in names where !TlsContext.signals.contains(name) {
-            if TlsContext.newCiphers.contains(name) {
+            if TlsContext.tls13Ciphers.contains(name) {
                 newer.append(name)
                 continue
             }
-            // Words such as !aNULL have a meaning only together with others, and are judged with the whole list.
+            // Modifiers such as !aNULL are meaningful only in context, so they are validated with the whole list.
             if let first = name.first, "!-+@".contains(first) {
                 older.append(name)
-                isWhole = false
+                isExhaustive = false
                 continue
             }
             let known = unsafe martlet_tls_cipher_name(name).map { unsafe String(cString: $0) }
-            isWhole = isWhole && known != nil
+            isExhaustive = isExhaustive && known != nil
             guard unsafe martlet_tls_ciphers(handle, known ?? name, "") != 0 else {
                 _ = TlsContext.lastError()
-                throw SecurityError("ssl.cipher.suites: '\(name)' is unknown; expected names such as TLS_AES_256_GCM_SHA384")
+                throw SecurityError(
+                    "ssl.cipher.suites: '\(name)' is unknown; expected names such as TLS_AES_256_GCM_SHA384")
             }
             older.append(known ?? name)
         }
         guard unsafe martlet_tls_ciphers(handle, older.joined(separator: ":"), newer.joined(separator: ":")) != 0 else {
             throw SecurityError("ssl.cipher.suites: \(TlsContext.lastError())")
         }
-        guard isWhole else { return }
+        guard isExhaustive else { return }
         let lowest = older.isEmpty ? 13 : versions.lowest
         let highest = newer.isEmpty ? 12 : versions.highest
         guard lowest <= highest else {

@@ -1,4 +1,4 @@
-// What a listener or a client needs for TLS, as their configuration says it.
+// The TLS configuration of a listener or client.
 
 import Bytes
 package import Environment
@@ -20,23 +20,23 @@ package struct TlsStore: Hashable, Sendable {
         self.content = content
     }
 
-    /// Reads the file at `path`, which `key` names.
-    package init(key: String, path: String, _ files: any FileSystem) throws(SecurityError) {
+    /// Reads the file at `path`. `key` is the setting's name, for error messages.
+    package init(key: String, path: String, files: any FileSystem) throws(SecurityError) {
         do throws(FileError) {
-            let file = try files.open(path, .read)
+            let file = try files.open(path, mode: .read)
             let size = try file.size()
-            guard size <= TlsStore.sizeMax else { throw FileError(.other, "read", path: path) }
+            guard size <= TlsStore.maxSize else { throw FileError(.other, operation: "read", path: path) }
             self.init(source: "\(key) \(path)", content: try file.read(at: 0, count: size).array)
         } catch {
             throw SecurityError("\(key): \(error)")
         }
     }
 
-    /// No file with certificates is larger.
-    private static let sizeMax = 16 << 20
+    /// The size limit for a certificate file.
+    private static let maxSize = 16 << 20
 }
 
-/// Returns PEM text with its usual lines. In a file of settings it often stands in one line.
+/// Restores standard line breaks in PEM text, which configuration files often put on one line.
 package func pemLines(_ text: String) -> [UInt8] {
     var lines: [String] = []
     var rest = text.replacing("\\n", with: "\n")[...]
@@ -45,11 +45,13 @@ package func pemLines(_ text: String) -> [UInt8] {
     {
         let kind = rest[begin.upperBound..<label.lowerBound]
         let body = rest[label.upperBound..<end.lowerBound]
-        // An encrypted key has a head with colons, whose lines must stay.
+        // An encrypted key has header lines with colons, whose line breaks must be preserved.
         let isPlain = !body.contains(":")
-        let words = body.split(whereSeparator: \.isWhitespace).joined()
+        let base64 = body.split(whereSeparator: \.isWhitespace).joined()
         lines.append("-----BEGIN \(kind)-----")
-        lines += isPlain ? stride(from: 0, to: words.count, by: 64).map { String(words.dropFirst($0).prefix(64)) } : [String(body)]
+        lines +=
+            isPlain
+            ? stride(from: 0, to: base64.count, by: 64).map { String(base64.dropFirst($0).prefix(64)) } : [String(body)]
         lines.append("-----END \(kind)-----")
         rest = rest[end.upperBound...].firstRange(of: "-----").map { rest[$0.upperBound...] } ?? ""
     }
@@ -62,7 +64,7 @@ package struct TlsSettings: Hashable, Sendable {
         case none, requested, required
     }
 
-    /// The own certificate with its key. A server needs one.
+    /// This endpoint's certificate and private key. Required for a server.
     package var identity: TlsStore?
     /// The certificates that are trusted. Nil for those of the system.
     package var trusted: TlsStore?
@@ -73,18 +75,18 @@ package struct TlsSettings: Hashable, Sendable {
     package var checksServer = true
     /// As in `ssl.enabled.protocols`.
     package var protocols = ["TLSv1.2", "TLSv1.3"]
-    /// Names of IANA, as Java has them, or of OpenSSL. Empty for the usual ones.
+    /// Cipher suites by IANA (Java) or OpenSSL name. Empty for the defaults.
     package var ciphers: [String] = []
-    /// Curves and algorithms of signatures in OpenSSL's form; nil for the usual ones.
+    /// Curves and signature algorithms in OpenSSL syntax. Nil for the defaults.
     package var curves: String?
     package var signatures: String?
-    /// Lists of revoked certificates. With one, every authority must have a list.
+    /// Certificate revocation lists. If set, every CA must have one.
     package var revoked: TlsStore?
 
     package init() {}
 }
 
-/// Why settings do not work, a login was refused, or an encrypted connection failed.
+/// An invalid security setting, an authentication failure or a TLS failure.
 package struct SecurityError: Error, Hashable, Sendable, CustomStringConvertible {
     package let description: String
 

@@ -1,4 +1,4 @@
-// Public keys of the issuers of tokens (RFC 7517), by which signatures are checked.
+// JSON Web Keys (RFC 7517): the public keys used to verify token signatures.
 
 import Basics
 package import Bytes
@@ -12,8 +12,8 @@ package struct JsonWebKey: Hashable, Sendable {
     }
 
     /// A shorter key can be broken.
-    private static let rsaBytesMin = 256
-    private static let rsaBytesMax = 2048
+    private static let minRsaBytes = 256
+    private static let maxRsaBytes = 2048
 
     let id: String?
     private let kind: Kind
@@ -34,10 +34,10 @@ package struct JsonWebKey: Hashable, Sendable {
         }
     }
 
-    /// Returns nil for a key that checks no signatures here.
+    /// Returns nil for a key that is unsupported or not meant for signatures.
     private init?(_ value: JsonValue) {
         func number(_ name: String) -> [UInt8]? {
-            guard case .string(let text) = value[name], text.count <= 2 * JsonWebKey.rsaBytesMax else { return nil }
+            guard case .string(let text) = value[name], text.count <= 2 * JsonWebKey.maxRsaBytes else { return nil }
             return Base64.decodeUnpadded(text)
         }
         if let use = value["use"]?.text, use != "sig" { return nil }
@@ -48,23 +48,25 @@ package struct JsonWebKey: Hashable, Sendable {
         switch value["kty"]?.text {
         case "RSA":
             guard let modulus = number("n"), let exponent = number("e"), exponent.count <= 8,
-                (JsonWebKey.rsaBytesMin...JsonWebKey.rsaBytesMax).contains(modulus.drop { $0 == 0 }.count)
+                (JsonWebKey.minRsaBytes...JsonWebKey.maxRsaBytes).contains(modulus.drop { $0 == 0 }.count)
             else { return nil }
             kind = .rsa
             encoded = Der.publicKey(
-                [Der.rsa, Der.value(.null, [])], Der.sequence([Der.integer(modulus), Der.integer(exponent)]))
+                [Der.rsa, Der.value(.null, content: [])],
+                key: Der.sequence([Der.integer(modulus), Der.integer(exponent)]))
         case "EC":
-            guard let curve = Der.curves[value["crv"]?.text ?? ""], let x = number("x"), let y = number("y"), x.count == curve.size,
+            guard let curve = Der.curves[value["crv"]?.text ?? ""], let x = number("x"), let y = number("y"),
+                x.count == curve.size,
                 y.count == curve.size
             else { return nil }
             kind = .curve(size: curve.size)
-            encoded = Der.publicKey([Der.curve, curve.name], [4] + x + y)
+            encoded = Der.publicKey([Der.curve, curve.name], key: [4] + x + y)
         default: return nil
         }
     }
 
     /// Whether the key can have signed tokens by `algorithm`.
-    private func serves(_ algorithm: SignatureAlgorithm) -> Bool {
+    private func supports(_ algorithm: SignatureAlgorithm) -> Bool {
         guard self.algorithm == nil || self.algorithm == algorithm else { return false }
         return switch (kind, algorithm) {
         case (.rsa, .rsa), (.rsa, .pss): true
@@ -75,7 +77,7 @@ package struct JsonWebKey: Hashable, Sendable {
 
     /// Whether the private half of this key has signed `token`.
     func hasSigned(_ token: JsonWebToken) -> Bool {
-        guard let algorithm = token.algorithm, serves(algorithm) else { return false }
+        guard let algorithm = token.algorithm, supports(algorithm) else { return false }
         var signature = token.signature
         if case .curve(let size) = kind {
             guard signature.count == 2 * size else { return false }
@@ -83,7 +85,8 @@ package struct JsonWebKey: Hashable, Sendable {
         }
         let isPss = if case .pss = algorithm { true } else { false }
         let isValid = unsafe martlet_verify(
-            algorithm.bits, isPss ? 1 : 0, encoded, encoded.count, token.signedBytes, token.signedBytes.count, signature,
+            algorithm.bits, isPss ? 1 : 0, encoded, encoded.count, token.signedBytes, token.signedBytes.count,
+            signature,
             signature.count)
         return isValid != 0
     }
@@ -99,31 +102,32 @@ private enum Der {
         case sequence = 0x30
     }
 
-    static let rsa = value(.name, [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01])
-    static let curve = value(.name, [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01])
+    static let rsa = value(.name, content: [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01])
+    static let curve = value(.name, content: [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01])
     static let curves: [String: (size: Int, name: [UInt8])] = [
-        "P-256": (32, value(.name, [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07])),
-        "P-384": (48, value(.name, [0x2b, 0x81, 0x04, 0x00, 0x22])),
-        "P-521": (66, value(.name, [0x2b, 0x81, 0x04, 0x00, 0x23])),
+        "P-256": (32, value(.name, content: [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07])),
+        "P-384": (48, value(.name, content: [0x2b, 0x81, 0x04, 0x00, 0x22])),
+        "P-521": (66, value(.name, content: [0x2b, 0x81, 0x04, 0x00, 0x23])),
     ]
 
-    static func value(_ tag: Tag, _ content: [UInt8]) -> [UInt8] {
+    static func value(_ tag: Tag, content: [UInt8]) -> [UInt8] {
         let count = content.count
         precondition(count < 1 << 16, "keys are short")
         let low = UInt8(truncatingIfNeeded: count)
-        let length = count < 128 ? [low] : count < 256 ? [0x81, low] : [0x82, UInt8(truncatingIfNeeded: count >> 8), low]
+        let length =
+            count < 128 ? [low] : count < 256 ? [0x81, low] : [0x82, UInt8(truncatingIfNeeded: count >> 8), low]
         return [tag.rawValue] + length + content
     }
 
-    static func sequence(_ parts: [[UInt8]]) -> [UInt8] { value(.sequence, parts.flatMap(\.self)) }
+    static func sequence(_ parts: [[UInt8]]) -> [UInt8] { value(.sequence, content: parts.flatMap(\.self)) }
 
-    /// A number that is not negative, its highest byte first.
+    /// Encodes a non-negative big-endian integer.
     static func integer(_ bytes: [UInt8]) -> [UInt8] {
         let digits = bytes.drop { $0 == 0 }
-        return value(.integer, (digits.first ?? 0x80) >= 0x80 ? [0] + digits : Array(digits))
+        return value(.integer, content: (digits.first ?? 0x80) >= 0x80 ? [0] + digits : Array(digits))
     }
 
-    static func publicKey(_ algorithm: [[UInt8]], _ key: [UInt8]) -> [UInt8] {
-        sequence([sequence(algorithm), value(.bits, [0] + key)])
+    static func publicKey(_ algorithm: [[UInt8]], key: [UInt8]) -> [UInt8] {
+        sequence([sequence(algorithm), value(.bits, content: [0] + key)])
     }
 }

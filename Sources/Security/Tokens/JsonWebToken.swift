@@ -1,4 +1,5 @@
-// JSON Web Tokens (RFC 7519) in their short form: a header, claims and a signature, each in base64 without padding, with points between.
+// JSON Web Tokens (RFC 7519) in compact serialization: header, claims and signature in unpadded base64url, separated by
+// dots.
 
 import Basics
 import Bytes
@@ -30,8 +31,8 @@ package enum SignatureAlgorithm: Hashable, Sendable {
 }
 
 package struct JsonWebToken {
-    /// No issuer makes longer ones.
-    private static let lengthMax = 64 << 10
+    /// A size limit above that of any real token.
+    private static let maxLength = 64 << 10
 
     /// Nil for a token without a signature.
     let algorithm: SignatureAlgorithm?
@@ -43,7 +44,8 @@ package struct JsonWebToken {
 
     package init(_ text: String) throws(SecurityError) {
         let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard text.utf8.count <= JsonWebToken.lengthMax, parts.count == 3, let head = Base64.decodeUnpadded(Array(parts[0])),
+        guard text.utf8.count <= JsonWebToken.maxLength, parts.count == 3,
+            let head = Base64.decodeUnpadded(Array(parts[0])),
             let body = Base64.decodeUnpadded(Array(parts[1])), let signature = Base64.decodeUnpadded(Array(parts[2]))
         else { throw SecurityError("the token is no JSON Web Token") }
         let header: JsonValue
@@ -55,22 +57,26 @@ package struct JsonWebToken {
         }
         try JsonWebToken.requireDistinctNames(header)
         try JsonWebToken.requireDistinctNames(claims)
-        // What is critical must be understood, and here nothing of it is (RFC 7515, 4.1.11).
+        // Critical extensions must be understood, and none are supported (RFC 7515, 4.1.11).
         guard header["crit"] == nil else { throw SecurityError("the token needs extensions that are not served") }
-        guard case .string(let name) = header["alg"] else { throw SecurityError("the token does not say how it is signed") }
+        guard case .string(let name) = header["alg"] else {
+            throw SecurityError("the token does not say how it is signed")
+        }
         algorithm = SignatureAlgorithm(String(decoding: name, as: UTF8.self))
         if algorithm == nil, name != Array("none".utf8) {
             throw SecurityError(
                 "the token is signed by \(String(decoding: name.prefix(20), as: UTF8.self)); expected one of "
                     + SignatureAlgorithm.names.joined(separator: ", "))
         }
-        guard (algorithm == nil) == signature.isEmpty else { throw SecurityError("the signature of the token is malformed") }
+        guard (algorithm == nil) == signature.isEmpty else {
+            throw SecurityError("the signature of the token is malformed")
+        }
         keyId = header["kid"]?.text
         signedBytes = Array(text.utf8.prefix(parts[0].count + 1 + parts[1].count))
         self.signature = signature
     }
 
-    /// Of two fields with the same name another program may read the other one (RFC 7515, 4 and RFC 7519, 4).
+    /// Rejects duplicate field names, which different parsers may resolve differently (RFC 7515, 4 and RFC 7519, 4).
     private static func requireDistinctNames(_ value: JsonValue) throws(SecurityError) {
         guard case .object(let fields) = value else { throw SecurityError("the token is no JSON Web Token") }
         var names: Set<String> = []
@@ -88,13 +94,15 @@ package struct JsonWebToken {
         return Timestamp(milliseconds: Int64(seconds * 1000))
     }
 
-    /// The texts in a claim that has one or a list of them; empty if there is none.
+    /// The values of a claim that is a string or an array of strings. Empty if the claim is absent.
     func texts(_ claim: String) throws(SecurityError) -> [String] {
         guard let value = claims[claim] else { return [] }
         let items = if case .array(let items) = value { items } else { [value] }
         var texts: [String] = []
         for item in items {
-            guard case .string(let bytes) = item else { throw SecurityError("the claim \(claim) of the token is no text") }
+            guard case .string(let bytes) = item else {
+                throw SecurityError("the claim \(claim) of the token is no text")
+            }
             texts.append(String(decoding: bytes, as: UTF8.self))
         }
         return texts
@@ -102,18 +110,18 @@ package struct JsonWebToken {
 }
 
 extension Base64 {
-    /// Decodes base64 for addresses, which has other letters and no padding (RFC 4648, 5).
+    /// Decodes unpadded base64url (RFC 4648, 5).
     static func decodeUnpadded(_ text: [UInt8]) -> [UInt8]? {
-        var usual: [UInt8] = []
-        for letter in text {
-            switch letter {
-            case UInt8(ascii: "-"): usual.append(UInt8(ascii: "+"))
-            case UInt8(ascii: "_"): usual.append(UInt8(ascii: "/"))
+        var standard: [UInt8] = []
+        for byte in text {
+            switch byte {
+            case UInt8(ascii: "-"): standard.append(UInt8(ascii: "+"))
+            case UInt8(ascii: "_"): standard.append(UInt8(ascii: "/"))
             case UInt8(ascii: "+"), UInt8(ascii: "/"), UInt8(ascii: "="): return nil
-            default: usual.append(letter)
+            default: standard.append(byte)
             }
         }
-        guard usual.count % 4 != 1 else { return nil }
-        return decode(usual + Array(repeating: UInt8(ascii: "="), count: (4 - usual.count % 4) % 4))
+        guard standard.count % 4 != 1 else { return nil }
+        return decode(standard + Array(repeating: UInt8(ascii: "="), count: (4 - standard.count % 4) % 4))
     }
 }

@@ -1,7 +1,7 @@
-// The public keys of an issuer of tokens. They are fetched at the start and now and then, and early when a token names an unknown one,
-// since issuers change their keys. Where that fails, the former keys stay.
+// Caches a token issuer's public keys (JWKS). They are fetched at startup, periodically, and when a token names an
+// unknown key, since issuers rotate keys. If a fetch fails, the previous keys stay in use.
 //
-// Any thread may read them. Fetches begin and end inside one loop.
+// Any thread may read the keys. Fetches start and complete on one event loop.
 
 import Basics
 import Bytes
@@ -9,18 +9,18 @@ package import Environment
 import Synchronization
 package import Web
 
-package final class TokenKeys: Sendable {
-    /// Times between two fetches.
-    package struct Times: Sendable {
+package final class JwksCache: Sendable {
+    /// The intervals between fetches.
+    package struct Intervals: Sendable {
         package var refresh: Duration
-        /// After a failure. Doubles with each further one, up to `retryMax`.
+        /// The delay after a failure. Doubles with each further failure, up to `maxRetry`.
         package var retry: Duration
-        package var retryMax: Duration
+        package var maxRetry: Duration
 
-        package init(refresh: Duration, retry: Duration, retryMax: Duration) {
+        package init(refresh: Duration, retry: Duration, maxRetry: Duration) {
             self.refresh = refresh
             self.retry = retry
-            self.retryMax = retryMax
+            self.maxRetry = maxRetry
         }
     }
 
@@ -30,43 +30,48 @@ package final class TokenKeys: Sendable {
         /// Failures since the last success.
         var failures = 0
         var timer: TimerToken?
-        /// What waits for the end of the fetch.
+        /// Callbacks waiting for the current fetch.
         var waiting: [Confined<() -> Void>] = []
-        /// The names of unknown keys that led to a fetch, with the time of it.
+        /// Unknown key IDs that triggered a fetch, and when they did.
         var missing: [String: Instant] = [:]
 
         mutating func mayFetch(_ name: String, at now: Instant) -> Bool {
             missing = missing.filter { now - $0.value < missingInterval }
-            return name.utf8.count <= nameMax && missing[name] == nil && missing.count < missingMax
+            return name.utf8.count <= maxName && missing[name] == nil && missing.count < maxMissing
         }
     }
 
-    /// An unknown name leads to one fetch in this time.
+    /// Each unknown key ID triggers at most one fetch per interval.
     private static let missingInterval: Duration = .seconds(60)
-    private static let missingMax = 16
-    private static let nameMax = 1000
+    private static let maxMissing = 16
+    private static let maxName = 1000
 
     private let request: WebRequest?
-    private let times: Times
+    private let intervals: Intervals
     private let loop: (any EventLoop)?
     private let logger: Logger?
     private let state: Mutex<State>
 
     /// Begins to fetch the keys inside `loop`.
-    package init(_ request: WebRequest, _ times: Times, on loop: any EventLoop, _ logger: Logger) {
-        (self.request, self.times, self.loop, self.logger) = (request, times, loop, logger)
+    package init(_ request: WebRequest, intervals: Intervals, on loop: any EventLoop, logger: Logger) {
+        self.request = request
+        self.intervals = intervals
+        self.loop = loop
+        self.logger = logger
         state = Mutex(State())
         loop.post { self.fetch() }
     }
 
     /// Keys that never change.
     package init(fixed keys: [JsonWebKey]) {
-        (request, loop, logger) = (nil, nil, nil)
-        times = Times(refresh: .zero, retry: .zero, retryMax: .zero)
+        request = nil
+        loop = nil
+        logger = nil
+        intervals = Intervals(refresh: .zero, retry: .zero, maxRetry: .zero)
         state = Mutex(State(keys: keys))
     }
 
-    /// Whether a key with the name that `token` has is known.
+    /// Whether the token's key ID is known.
     func hasKey(of token: JsonWebToken) -> Bool {
         state.withLock { state in state.keys.contains { token.keyId == nil || $0.id == token.keyId } }
     }
@@ -77,8 +82,9 @@ package final class TokenKeys: Sendable {
         return keys.contains { $0.hasSigned(token) }
     }
 
-    /// Fetches the keys since `name` is none of theirs. `completion` runs inside `loop`, at once if that was tried a moment ago.
-    func fetch(for name: String, on loop: any EventLoop, _ completion: @escaping () -> Void) {
+    /// Refreshes the keys because the key ID `name` is unknown. `completion` runs on `loop`, immediately if the refresh
+    /// is rate limited.
+    func fetch(for name: String, on loop: any EventLoop, completion: @escaping () -> Void) {
         let waiter = Confined(completion, to: loop)
         let (waits, begins) = state.withLock { state -> (Bool, Bool) in
             if !state.isFetching {
@@ -95,41 +101,51 @@ package final class TokenKeys: Sendable {
     private func fetch() {
         guard let request, let loop else { return }
         let (begins, timer) = state.withLock { state in
-            defer { (state.isFetching, state.timer) = (true, nil) }
+            defer {
+                state.isFetching = true
+                state.timer = nil
+            }
             return (!state.isFetching, state.timer)
         }
         guard begins else { return }
         if let timer { loop.cancel(timer) }
-        request.ask { result in
+        request.sendToIssuer { result in
             let keys = result.flatMap { text in
                 Result { () throws(SecurityError) in
                     let keys = try JsonWebKey.set(text)
-                    guard !keys.isEmpty else { throw SecurityError("\(request.address) has no key for signatures that is served") }
+                    guard !keys.isEmpty else {
+                        throw SecurityError("\(request.address) has no key for signatures that is served")
+                    }
                     return keys
                 }
             }
-            loop.post { self.finish(keys, loop) }
+            loop.post { self.finish(keys, loop: loop) }
         }
     }
 
-    private func finish(_ result: Result<[JsonWebKey], SecurityError>, _ loop: any EventLoop) {
+    private func finish(_ result: Result<[JsonWebKey], SecurityError>, loop: any EventLoop) {
         let (waiting, failures, hasKeys) = state.withLock { state in
             state.isFetching = false
-            if case .success(let keys) = result { (state.keys, state.failures) = (keys, 0) } else { state.failures += 1 }
+            if case .success(let keys) = result {
+                state.keys = keys
+                state.failures = 0
+            } else {
+                state.failures += 1
+            }
             defer { state.waiting = [] }
             return (state.waiting, state.failures, !state.keys.isEmpty)
         }
         if case .failure(let error) = result {
             logger?.warning(
-                "connection", "cannot fetch the keys of the issuer of tokens",
-                [
+                "connection", message: "cannot fetch the keys of the issuer of tokens",
+                fields: [
                     ("reason", error.description),
                     ("consequence", hasKeys ? "the former keys count" : "no token is accepted"),
                 ],
                 atMostEvery: .seconds(10))
         }
-        let doubled = times.retry * (1 << min(max(failures - 1, 0), 20))
-        let delay = failures == 0 ? times.refresh : min(doubled, times.retryMax)
+        let doubled = intervals.retry * (1 << min(max(failures - 1, 0), 20))
+        let delay = failures == 0 ? intervals.refresh : min(doubled, intervals.maxRetry)
         let timer = loop.schedule(at: loop.now + delay) { self.fetch() }
         state.withLock { $0.timer = timer }
         for waiter in waiting { waiter.confinement.post { waiter.value() } }

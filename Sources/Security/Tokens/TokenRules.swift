@@ -1,13 +1,13 @@
-// Which tokens a listener accepts for a login, and whom they name.
+// Validates OAUTHBEARER tokens for a listener and extracts the user name.
 
 package import Basics
 import Bytes
 
-package struct TokenRules: Sendable {
-    package var keys: TokenKeys
-    /// A token must name one of them; empty for any.
+package struct TokenValidator: Sendable {
+    package var keys: JwksCache
+    /// A token must name one of these audiences. Empty accepts any.
     package var audiences: [String]
-    /// A token must be of this issuer; nil for any.
+    /// The required issuer. Nil accepts any.
     package var issuer: String?
     /// How far the clock of the issuer may be off.
     package var clockSkew: Duration = .seconds(30)
@@ -17,26 +17,29 @@ package struct TokenRules: Sendable {
     /// For tests alone: anybody can write a token without a signature.
     package var acceptsUnsigned = false
 
-    package init(keys: TokenKeys, audiences: [String], issuer: String?) {
+    package init(keys: JwksCache, audiences: [String], issuer: String?) {
         self.keys = keys
         self.audiences = audiences
         self.issuer = issuer
     }
 
-    /// Returns whom `token` names, with the end of the login.
+    /// Validates `token` and returns its user and session expiration time.
     package func check(_ token: JsonWebToken, at now: Timestamp) throws(SecurityError) -> SaslUser {
         let isUnsigned = token.algorithm == nil
         if isUnsigned, !acceptsUnsigned { throw SecurityError("the token has no signature") }
         if !isUnsigned {
             guard keys.hasKey(of: token) else {
-                throw SecurityError("the issuer has no key '\(token.keyId?.prefix(100) ?? "")', by which the token is signed")
+                throw SecurityError(
+                    "the issuer has no key '\(token.keyId?.prefix(100) ?? "")', by which the token is signed")
             }
             guard keys.haveSigned(token) else { throw SecurityError("the signature of the token is wrong") }
         }
         let skew = clockSkew.wholeMilliseconds
         guard let end = try token.time("exp") else { throw SecurityError("the token has no end (exp)") }
         guard now.milliseconds - skew < end.milliseconds else { throw SecurityError("the token has expired") }
-        guard try token.time("iat") != nil || isUnsigned else { throw SecurityError("the token has no time of issue (iat)") }
+        guard try token.time("iat") != nil || isUnsigned else {
+            throw SecurityError("the token has no time of issue (iat)")
+        }
         if let start = try token.time("nbf"), start.milliseconds > now.milliseconds + skew {
             throw SecurityError("the token is not valid yet")
         }
@@ -44,7 +47,9 @@ package struct TokenRules: Sendable {
         guard isUnsigned || audiences.isEmpty || !Set(named).isDisjoint(with: audiences) else {
             throw SecurityError("the token is for others: \(named.joined(separator: ", ").prefix(200))")
         }
-        if let issuer, !isUnsigned, try token.texts("iss") != [issuer] { throw SecurityError("the token is of another issuer") }
+        if let issuer, !isUnsigned, try token.texts("iss") != [issuer] {
+            throw SecurityError("the token is of another issuer")
+        }
         let scopes = try token.texts(scopeClaim)
         guard Set(scopes).count == scopes.count, !scopes.contains(where: \.isEmpty) else {
             throw SecurityError("the scopes of the token are malformed")
@@ -53,11 +58,12 @@ package struct TokenRules: Sendable {
             throw SecurityError("the token names no user: the claim \(userClaim) is missing")
         }
         let name = String(decoding: user, as: UTF8.self)
-        guard let first = name.firstIndex(where: { !$0.isWhitespace }), let last = name.lastIndex(where: { !$0.isWhitespace })
+        guard let first = name.firstIndex(where: { !$0.isWhitespace }),
+            let last = name.lastIndex(where: { !$0.isWhitespace })
         else {
             throw SecurityError("the token names no user: the claim \(userClaim) is empty")
         }
-        // As long as the token would be accepted for another login.
+        // Include the skew, so that the session lasts as long as the token would be accepted.
         return SaslUser(String(name[first...last]), expiresAt: Timestamp(milliseconds: end.milliseconds + skew))
     }
 }

@@ -1,20 +1,22 @@
-// The settings of an own login with tokens, in the spellings of Kafka's Java clients and of librdkafka.
+// Client-side OAUTHBEARER settings, accepted under both their Kafka Java and librdkafka names.
 
 import Basics
 package import Environment
 package import Web
 
 extension TokenSource {
-    /// The keys that say where tokens come from.
+    /// The settings that configure the token source.
     package static let keys: Set<String> = [
-        "https.ca.location", "sasl.login.callback.handler.class", "sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms",
+        "https.ca.location", "sasl.login.callback.handler.class", "sasl.login.connect.timeout.ms",
+        "sasl.login.read.timeout.ms",
         "sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret",
-        "sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.extensions", "sasl.oauthbearer.method",
+        "sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.extensions",
+        "sasl.oauthbearer.method",
         "sasl.oauthbearer.header.urlencode", "sasl.oauthbearer.scope", "sasl.oauthbearer.token",
         "sasl.oauthbearer.token.endpoint.url",
     ]
 
-    /// `value` returns the value of a key, and `options` are those of `sasl.jaas.config`, where Java's clients had them before.
+    /// `value` looks up a setting. `options` come from `sasl.jaas.config`, where older Java clients put these settings.
     package convenience init(
         options: [String: String], files: any FileSystem, clock: any Clock, value: (String) -> String?
     ) throws(SecurityError) {
@@ -23,7 +25,9 @@ extension TokenSource {
             pair.firstIndex(of: "=").map { equals in (String(pair[..<equals]), String(pair[equals...].dropFirst())) }
         }
         let prefix = "extension_"
-        let given = options.filter { $0.key.hasPrefix(prefix) }.map { (String($0.key.dropFirst(prefix.count)), $0.value) }
+        let given = options.filter { $0.key.hasPrefix(prefix) }.map {
+            (String($0.key.dropFirst(prefix.count)), $0.value)
+        }
         let extensions = Dictionary(given + pairs) { $1 }
         if let token = first("sasl.oauthbearer.token") {
             self.init(.fixed(token), extensions: extensions, clock: clock)
@@ -39,7 +43,9 @@ extension TokenSource {
             self.init(.file(path, files), extensions: extensions, clock: clock)
             return
         }
-        guard let id = first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id") ?? options["clientId"],
+        guard
+            let id = first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id")
+                ?? options["clientId"],
             let secret = first("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret")
                 ?? options["clientSecret"]
         else {
@@ -50,20 +56,23 @@ extension TokenSource {
         var request = try WebRequest(address)
         let keys = (own: "https.ca.location", ofJava: "ssl.truststore.location")
         let path = first(keys.own)
-        try request.trust(path ?? options[keys.ofJava], key: path == nil ? keys.ofJava : keys.own, files)
+        try request.trust(path ?? options[keys.ofJava], key: path == nil ? keys.ofJava : keys.own, files: files)
         request.setTimeouts(value)
         let scope = first("sasl.oauthbearer.scope") ?? options["scope"]
         let isEncoded = first("sasl.oauthbearer.header.urlencode")?.lowercased() == "true"
         self.init(
-            .issuer(request.forToken(client: id, secret: secret, scope: scope, isEncoded: isEncoded)), extensions: extensions,
+            .issuer(request.forToken(client: id, secret: secret, scope: scope, isEncoded: isEncoded)),
+            extensions: extensions,
             clock: clock)
     }
 }
 
 extension WebRequest {
-    /// Takes the times that an issuer may need.
+    /// Applies the connect and read timeout settings.
     package mutating func setTimeouts(_ value: (String) -> String?) {
-        func time(_ key: String) -> Duration? { value(key).flatMap { Int64($0) }.map { .milliseconds(min(max($0, 1), 3_600_000)) } }
+        func time(_ key: String) -> Duration? {
+            value(key).flatMap { Int64($0) }.map { .milliseconds(min(max($0, 1), 3_600_000)) }
+        }
         connectTimeout = time("sasl.login.connect.timeout.ms") ?? connectTimeout
         timeout = time("sasl.login.read.timeout.ms").map { connectTimeout + $0 } ?? timeout
     }

@@ -1,4 +1,4 @@
-// Requests to an issuer of tokens.
+// HTTP requests to an OAuth token issuer.
 
 import Bytes
 package import Environment
@@ -12,10 +12,11 @@ extension WebRequest {
         self = request
     }
 
-    /// Trusts the certificates in the file at `path`, which `key` names; nil for those of the system.
-    package mutating func trust(_ path: String?, key: String, _ files: any FileSystem) throws(SecurityError) {
+    /// Trusts the certificates in the file at `path`, or the system's if it is nil. `key` is the setting's name, for
+    /// error messages.
+    package mutating func trust(_ path: String?, key: String, files: any FileSystem) throws(SecurityError) {
         guard let path, !path.isEmpty else { return }
-        let store = try TlsStore(key: key, path: path, files)
+        let store = try TlsStore(key: key, path: path, files: files)
         guard String(decoding: store.content, as: UTF8.self).contains("-----BEGIN CERTIFICATE") else {
             throw SecurityError(
                 "\(store.source) has no certificates in PEM, which the issuer of tokens needs; `openssl pkcs12 -in \(path) -nokeys`"
@@ -25,7 +26,7 @@ extension WebRequest {
     }
 
     /// Sends the request. `completion` runs on a thread of its own.
-    func ask(_ completion: @escaping @Sendable (Result<ByteSlice, SecurityError>) -> Void) {
+    func sendToIssuer(_ completion: @escaping @Sendable (Result<ByteSlice, SecurityError>) -> Void) {
         send { completion($0.mapError { SecurityError($0.description) }) }
     }
 }

@@ -11,43 +11,45 @@ import Telemetry
 import WireProtocol
 
 extension ClientSoftware {
-    fileprivate init(_ request: ApiVersionsRequest, _ clientId: String?) {
+    fileprivate init(_ request: ApiVersionsRequest, clientId: String?) {
         self.init(clientId: clientId ?? "", name: request.clientSoftwareName, version: request.clientSoftwareVersion)
     }
 }
 
 enum ApiVersionsHandler {
-    static func handle(_ request: ApiVersionsRequest, _ call: Call) {
+    static func handle(_ request: ApiVersionsRequest, call: Call) {
         if call.version >= 3 {
             guard isSoftwareName(request.clientSoftwareName), isSoftwareName(request.clientSoftwareVersion) else {
-                return call.answer(ApiVersionsResponse { $0.errorCode = .invalidRequest })
+                return call.respond(ApiVersionsResponse { $0.errorCode = .invalidRequest })
             }
-            call.software = ClientSoftware(request, call.context.clientId)
+            call.software = ClientSoftware(request, clientId: call.context.clientId)
         }
-        if call.version >= 5, isForAnotherNode(request, call) {
-            return call.answer(ApiVersionsResponse { $0.errorCode = .rebootstrapRequired })
+        if call.version >= 5, isForAnotherNode(request, call: call) {
+            return call.respond(ApiVersionsResponse { $0.errorCode = .rebootstrapRequired })
         }
-        call.answer(response(call.shard, call.context.origin.kind, version: call.version))
+        call.respond(response(call.shard, kind: call.context.origin.kind, version: call.version))
     }
 
-    /// Returns the response for a client that has not logged in yet, and what it says of itself; nil if the request is malformed.
+    /// Returns the response for a client that has not authenticated yet, and the software that it reports; nil if the
+    /// request is malformed.
     static func frame(
-        _ reader: inout ByteReader, _ header: RequestHeader, _ shard: Shard, _ kind: ListenerKinds
+        _ reader: inout ByteReader, header: RequestHeader, shard: Shard, kind: ListenerKinds
     ) -> (response: [Outgoing], software: ClientSoftware?)? {
-        let (version, id) = (header.requestApiVersion, header.correlationId)
+        let version = header.requestApiVersion
+        let id = header.correlationId
         guard ApiVersionsRequest.versions.contains(version) else {
             return (rejection(shard).frame(version: 0, correlationId: id), nil)
         }
         guard let request = try? ApiVersionsRequest(checking: &reader, version: version) else { return nil }
         return (
-            response(shard, kind, version: version).frame(version: version, correlationId: id),
-            ClientSoftware(request, header.clientId)
+            response(shard, kind: kind, version: version).frame(version: version, correlationId: id),
+            ClientSoftware(request, clientId: header.clientId)
         )
     }
 
-    /// Responds to an unknown version of ApiVersions: in the format of version 0, and with the versions of this API only
-    /// (KIP-511).
-    static func rejectVersion(_ call: Call) { call.answer(rejection(call.shard), version: 0) }
+    /// Responds to an unknown version of ApiVersions: in the format of version 0, and with the versions of this API
+    /// only (KIP-511).
+    static func rejectVersion(_ call: Call) { call.respond(rejection(call.shard), version: 0) }
 
     private static func rejection(_ shard: Shard) -> ApiVersionsResponse {
         ApiVersionsResponse {
@@ -59,18 +61,21 @@ enum ApiVersionsHandler {
     private static func entry(_ api: Api) -> ApiVersionsResponse.ApiVersion {
         ApiVersionsResponse.ApiVersion {
             $0.apiKey = api.key.rawValue
-            $0.minVersion = api.announcedMin
+            $0.minVersion = api.minAdvertisedVersion
             $0.maxVersion = api.versions.upperBound
         }
     }
 
-    private static let metrics: Set<ApiKey> = [.getTelemetrySubscriptions, .pushTelemetry]
+    private static let telemetryApis: Set<ApiKey> = [.getTelemetrySubscriptions, .pushTelemetry]
 
-    private static func response(_ shard: Shard, _ kind: ListenerKinds, version: Int16) -> ApiVersionsResponse {
-        let (image, kraftVersion) = (shard.view.image, shard.node.kraftVersion)
-        let asksForMetrics = shard.server.telemetry.withLock { $0.hasSubscriptions(image) }
+    private static func response(_ shard: Shard, kind: ListenerKinds, version: Int16) -> ApiVersionsResponse {
+        let image = shard.view.image
+        let kraftVersion = shard.node.kraftVersion
+        let hasTelemetrySubscriptions = shard.server.telemetry.withLock { $0.hasSubscriptions(image) }
         return ApiVersionsResponse {
-            $0.apiKeys = shard.server.apis.served(on: kind).filter { asksForMetrics || !metrics.contains($0.key) }.map(entry)
+            $0.apiKeys = shard.server.apis.served(on: kind).filter {
+                hasTelemetrySubscriptions || !telemetryApis.contains($0.key)
+            }.map(entry)
             for feature in SupportedFeatures.all {
                 // Java clients that use version 3 close the connection when a feature has the minimum version 0.
                 if version >= 4 || feature.range.lowerBound > 0 {
@@ -112,7 +117,7 @@ enum ApiVersionsHandler {
     }
 
     /// Whether the client expects another cluster or node at this address (KIP-1242).
-    private static func isForAnotherNode(_ request: ApiVersionsRequest, _ call: Call) -> Bool {
+    private static func isForAnotherNode(_ request: ApiVersionsRequest, call: Call) -> Bool {
         if let cluster = request.clusterId, cluster != call.shard.view.image.clusterId { return true }
         return request.nodeId >= 0 && request.nodeId != call.shard.node.nodeId.rawValue
     }

@@ -1,7 +1,7 @@
-// Operations in the descriptions of topics, groups and the cluster.
+// The authorized-operations fields in topic, group and cluster descriptions.
 
-/// Operations that a client may do, as a bit set of operation codes (KIP-430): all that exist. An authorizer
-/// takes away what the client may not do.
+/// Bit sets of all ACL operations that apply to each resource type (KIP-430). The authorizer clears those that the
+/// client lacks.
 package enum AuthorizedOperations {
     /// Read, write, create, delete, alter, describe, describe configs, alter configs.
     package static let topic: Int32 = 1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 10 | 1 << 11

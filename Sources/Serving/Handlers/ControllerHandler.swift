@@ -1,5 +1,5 @@
-// Requests for the active controller. A broker forwards those of its clients. Requests that come by a listener for controllers
-// are handled only if this node has the active controller.
+// Handles requests for the active controller. A broker forwards client requests to it. Requests that arrive on a
+// controller listener are handled only if this node is the active controller.
 
 import Authorization
 import Basics
@@ -12,27 +12,28 @@ package enum ControllerHandler {
     /// How long a broker tries to reach the active controller.
     private static let timeout: Duration = .seconds(30)
 
-    package static func handle<Request: ControllerRequest>(_ request: Request, _ call: Call) {
+    package static func handle<Request: ControllerRequest>(_ request: Request, call: Call) {
         if call.context.origin.isForControllers {
-            handleAsController(request, call)
+            handleAsController(request, call: call)
         } else {
-            forward(request, for: call) { call.answer($0) }
+            forward(request, for: call) { call.respond($0) }
         }
     }
 
-    /// Handles the heartbeat of a broker. The controller also learns when the connection ends, since the process of the broker
-    /// may have ended with it.
-    static func handleHeartbeat(_ request: BrokerHeartbeatRequest, _ call: Call) {
+    /// Handles a broker heartbeat. The controller is also notified when the connection closes, because the broker
+    /// process may have exited.
+    static func handleHeartbeat(_ request: BrokerHeartbeatRequest, call: Call) {
         if call.context.origin.isForControllers {
-            let (node, broker) = (call.shard.node, NodeId(request.brokerId))
-            _ = call.atEndOfConnection("heartbeats") { node.heartbeatConnectionEnded(broker) }
+            let node = call.shard.node
+            let broker = NodeId(request.brokerId)
+            _ = call.onConnectionClose("heartbeats") { node.heartbeatConnectionEnded(broker) }
         }
-        handle(request, call)
+        handle(request, call: call)
     }
 
-    /// Sends `request` to the active controller in the name of the client of `call`.
+    /// Sends `request` to the active controller on behalf of the client of `call`.
     package static func forward<Request: ControllerRequest>(
-        _ request: Request, for call: Call, _ completion: @escaping (Request.Response) -> Void
+        _ request: Request, for call: Call, completion: @escaping (Request.Response) -> Void
     ) {
         let client = RequestingClient(parking: call, version: call.version)
         call.shard.node.sendToController(request, of: client, timeout: timeout, on: call.loop) { result in
@@ -49,10 +50,10 @@ package enum ControllerHandler {
         }
     }
 
-    /// Handles the request if this node has the active controller; else responds NOT_CONTROLLER.
-    private static func handleAsController<Request: ControllerRequest>(_ request: Request, _ call: Call) {
+    /// Handles the request if this node has the active controller; otherwise responds NOT_CONTROLLER.
+    private static func handleAsController<Request: ControllerRequest>(_ request: Request, call: Call) {
         let node = call.shard.node
-        let completion = Confined({ (response: Request.Response) in call.answer(response) }, to: call.loop)
+        let completion = Confined({ (response: Request.Response) in call.respond(response) }, to: call.loop)
         let requester = Requester(principal: call.context.origin.principal)
         node.controllerLoop.post {
             let respond: (Request.Response) -> Void = { response in
@@ -71,24 +72,26 @@ package enum ControllerHandler {
 }
 
 extension RequestingClient {
-    /// The client of `call`, for a request in `version` that goes on after the call has its response.
+    /// The client of `call`, for a controller request that outlives the call.
     init(of call: Call, version: Int16) {
-        let (context, origin) = (call.context, call.context.origin)
+        let context = call.context
+        let origin = call.context.origin
         self.init(
-            clientId: context.clientId, correlationId: context.correlationId, version: version, host: origin.remoteAddress.host,
+            clientId: context.clientId, correlationId: context.correlationId, version: version,
+            host: origin.remoteAddress.host,
             principal: origin.principal, listener: origin.listener)
     }
 
-    /// The client of `call`, for a request in `version` that the call waits for. Parks the call: the client gives the request up when its
-    /// connection ends.
+    /// The client of `call`, for a controller request that the call waits for. Parks the call, and cancels the request
+    /// if the client disconnects.
     init(parking call: Call, version: Int16) {
         self.init(of: call, version: version)
-        let withdrawal = Withdrawal()
-        self.withdrawal = withdrawal
-        if call.canBeAnswered {
-            call.park { reason in if reason == .disconnected { withdrawal.withdraw() } }
+        let withdrawal = RequestCancellation()
+        self.cancellation = withdrawal
+        if call.canRespond {
+            call.park { reason in if reason == .disconnected { withdrawal.cancel() } }
         } else {
-            withdrawal.withdraw()
+            withdrawal.cancel()
         }
     }
 }

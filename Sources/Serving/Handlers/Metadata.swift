@@ -9,37 +9,39 @@ import Replicas
 import WireProtocol
 
 enum MetadataHandler {
-    static func handle(_ request: MetadataRequest, _ call: Call) {
-        let missing = missingTopics(request, call)
-        guard !missing.isEmpty else { return call.answer(response(request, call)) }
+    static func handle(_ request: MetadataRequest, call: Call) {
+        let missing = missingTopics(request, call: call)
+        guard !missing.isEmpty else { return call.respond(response(request, call: call)) }
         let configuration = call.shard.node.configuration
         let creation = CreateTopicsRequest {
             $0.topics = missing.map { CreateTopicsRequest.CreatableTopic(automatic: $0, on: configuration) }
         }
-        // The quota of the client counts the partitions. A topic beyond it stays unknown until the client asks again.
+        // New partitions are charged to the client's quota. A topic that exceeds it stays unknown until the client
+        // retries.
         let client = RequestingClient(parking: call, version: CreateTopicsRequest.versions.upperBound)
         call.shard.node.sendToController(creation, of: client, timeout: .seconds(10), on: call.loop) { _ in
-            call.answer(response(request, call))
+            call.respond(response(request, call: call))
         }
     }
 
     /// Returns the unknown topics that the request names and that both client and broker allow to create.
-    private static func missingTopics(_ request: MetadataRequest, _ call: Call) -> [String] {
+    private static func missingTopics(_ request: MetadataRequest, call: Call) -> [String] {
         guard request.allowAutoTopicCreation || call.version < 4, let topics = request.topics,
             call.shard.node.configuration.bool("auto.create.topics.enable")
         else { return [] }
         var seen: Set<String> = []
         let missing = topics.compactMap { topic -> String? in
-            guard let name = topic.name, topic.topicId == .zero || call.version < 12, call.shard.view.topic(name) == nil,
+            guard let name = topic.name, topic.topicId == .zero || call.version < 12,
+                call.shard.view.topic(name) == nil,
                 TopicName.validationError(for: name) == nil, !TopicName.isInternal(name), seen.insert(name).inserted
             else { return nil }
             return name
         }
-        // The controller rejects more at once.
-        return missing.count <= Controller.partitionsPerRequestMax ? missing : []
+        // The controller would reject a larger request.
+        return missing.count <= Controller.maxPartitionsPerRequest ? missing : []
     }
 
-    private static func response(_ request: MetadataRequest, _ call: Call) -> MetadataResponse {
+    private static func response(_ request: MetadataRequest, call: Call) -> MetadataResponse {
         let view = call.shard.view
         return MetadataResponse {
             $0.clusterId = view.image.clusterId
@@ -54,34 +56,39 @@ enum MetadataHandler {
                         $0.rack = broker.rack
                     })
             }
-            $0.topics = topics(request, call)
+            $0.topics = topics(request, call: call)
             $0.clusterAuthorizedOperations =
                 request.includeClusterAuthorizedOperations ? AuthorizedOperations.cluster : Int32.min
         }
     }
 
-    private static func topics(_ request: MetadataRequest, _ call: Call) -> [MetadataResponse.MetadataResponseTopic] {
+    private static func topics(_ request: MetadataRequest, call: Call) -> [MetadataResponse.MetadataResponseTopic] {
         let view = call.shard.view
         guard let requested = request.topics, call.version > 0 || !requested.isEmpty else {
-            return view.byId.values.sorted { $0.name < $1.name }.map { topic($0, request, call) }
+            return view.byId.values.sorted { $0.name < $1.name }.map { topic($0, request: request, call: call) }
         }
-        // As in Kafka, a repeated topic is described once. Else a small request could ask for a response without limit.
+        // As in Kafka, a repeated topic is described once. Otherwise a small request could ask for a response without
+        // limit.
         var (names, ids): (Set<String>, Set<Uuid>) = ([], [])
         return requested.compactMap { entry in
             let name = entry.name ?? ""
-            guard entry.topicId == .zero ? names.insert(name).inserted : ids.insert(entry.topicId).inserted else { return nil }
-            if entry.topicId != .zero {
-                guard let found = view.topic(entry.topicId) else { return unknown(nil, entry.topicId, .unknownTopicId) }
-                return topic(found, request, call)
+            guard entry.topicId == .zero ? names.insert(name).inserted : ids.insert(entry.topicId).inserted else {
+                return nil
             }
-            if let found = view.topic(name) { return topic(found, request, call) }
+            if entry.topicId != .zero {
+                guard let found = view.topic(entry.topicId) else {
+                    return unknown(nil, id: entry.topicId, code: .unknownTopicId)
+                }
+                return topic(found, request: request, call: call)
+            }
+            if let found = view.topic(name) { return topic(found, request: request, call: call) }
             let isLegal = TopicName.validationError(for: name) == nil
-            return unknown(name, .zero, isLegal ? .unknownTopicOrPartition : .invalidTopicException)
+            return unknown(name, id: .zero, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
         }
     }
 
     private static func unknown(
-        _ name: String?, _ id: Uuid, _ code: ErrorCode
+        _ name: String?, id: Uuid, code: ErrorCode
     ) -> MetadataResponse.MetadataResponseTopic {
         MetadataResponse.MetadataResponseTopic {
             $0.errorCode = code
@@ -92,7 +99,7 @@ enum MetadataHandler {
     }
 
     private static func topic(
-        _ topic: TopicView, _ request: MetadataRequest, _ call: Call
+        _ topic: TopicView, request: MetadataRequest, call: Call
     ) -> MetadataResponse.MetadataResponseTopic {
         let image = call.shard.view.image
         return MetadataResponse.MetadataResponseTopic {

@@ -1,4 +1,4 @@
-// Requests of the metadata quorum on a listener for controllers: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and
+// Requests of the metadata quorum on a controller listener: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and
 // FetchSnapshot of the metadata log. The quorum responds when everything that the response relies on is durable.
 
 import Basics
@@ -9,23 +9,25 @@ import Raft
 import WireProtocol
 
 enum QuorumHandler {
-    static func handle<Request: QuorumRequestMessage>(_ request: Request, _ call: Call) {
+    static func handle<Request: QuorumRequestMessage>(_ request: Request, call: Call) {
         let node = call.shard.node
         guard request.clusterId == nil || request.clusterId == node.identity.clusterId else {
-            return call.answer(Request.Response(errorCode: .inconsistentClusterId))
+            return call.respond(Request.Response(errorCode: .inconsistentClusterId))
         }
-        let (version, confinedCall) = (call.version, Confined(call, to: call.loop))
+        let version = call.version
+        let confinedCall = Confined(call, to: call.loop)
         node.controllerLoop.post {
             let respond: (Request.Response) -> Void = { response in
-                confinedCall.confinement.post { confinedCall.value.answer(response) }
+                confinedCall.confinement.post { confinedCall.value.respond(response) }
             }
-            guard let driver = node.metadata?.value, let decoded = request.decoded(for: driver.quorum.local, version: version)
+            guard let driver = node.metadata?.value,
+                let decoded = request.decoded(for: driver.quorum.local, version: version)
             else { return respond(request.invalidRequestResponse) }
             if case .beginEpoch(let epoch, let leader, _) = decoded, epoch >= driver.epoch {
                 driver.recordLeaderAddress(leader, at: request.announcedEndpoints)
             }
             driver.receive(decoded) { result, data in
-                var response = Request.Response(result, data)
+                var response = Request.Response(result, data: data)
                 if let address = driver.controllerAddress(result.leader) {
                     response.nodeEndpoints = [Request.Response.NodeEndpoint(result.leader, at: address)]
                 }

@@ -1,5 +1,5 @@
-// Tells which messages of a queue AMQP consumers may have received. The messages of one priority level are first delivered in offset
-// order, so one offset per level is enough.
+// Tells which messages of a queue AMQP consumers may have received. The messages of one priority level are first
+// delivered in offset order, so one offset per level is enough.
 
 package struct DeliveryBounds: Equatable, Sendable {
     private static let levels = 0...255

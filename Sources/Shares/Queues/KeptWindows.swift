@@ -1,8 +1,10 @@
-// Loads the windows that have work when no member is there: those of the groups that must do the records of a topic, and, if records of the
-// topic expire, those of groups with dead letters. A window is loaded when this node leads a partition that has records, so that an empty
-// queue costs a watcher and nothing else. The fetch of a member loads its window at once; of the others 1,000 are loaded at a time.
+// Loads the share partitions that have work even without members: those of a queue's required groups
+// (`martlet.queue.groups`), and those of groups that dead-letter expired records.
 //
-// Owner: a loop. It has the groups of `LocalShareGroups`.
+// Loading waits until this node leads the partition and it has records, so an empty queue costs only a watcher. At most
+// 1,000 load at a time; a member's fetch bypasses that limit.
+//
+// Owner: one event loop.
 
 import Basics
 import ClusterImage
@@ -15,86 +17,98 @@ import Replicas
 import Replication
 import Synchronization
 
-final class KeptWindows {
-    /// Groups with dead letters of which a leader asks whether they read a topic.
-    private static let letterGroupsMax = 1000
+final class SharePartitionPreloader {
+    /// Limits how many dead-lettering groups are probed for state in each topic with expiring records.
+    private static let maxDeadLetterGroups = 1000
 
     private unowned let groups: LocalShareGroups
-    /// Windows that are loaded when their partition gets a record.
+    /// Share partitions that load when their log gets a record.
     private var watched: Set<SharePartitionKey> = []
-    private var turns = LoadingTurns<SharePartitionKey>(loadingMax: 1000)
-    private var willLoad = false
-    /// Groups of this loop that have a topic for dead letters, and are not those of queues.
-    private var letterGroups: Set<String> = []
-    /// Topics that are no queues, whose records expire, and of which this node leads a partition.
+    private var limiter = LoadLimiter<SharePartitionKey>(maxLoading: 1000)
+    private var isLoadScheduled = false
+    /// This loop's groups that have a dead-letter topic, except those of queues.
+    private var deadLetterGroups: Set<String> = []
+    /// Non-queue topics with expiring records and a local leader.
     private var expiring: Set<Uuid> = []
-    /// Topics of which this node shall lead a partition and does not yet. A later view comes when it does, without naming them.
-    private(set) var lateTopics: Set<Uuid> = []
+    /// Topics with a partition that this node is about to lead. The view update after the role change does not list
+    /// them as changed.
+    private(set) var pendingLeaderTopics: Set<Uuid> = []
     var isClosed = false
 
     init(_ groups: LocalShareGroups) { self.groups = groups }
 
     private var context: LoopContext { groups.context }
 
-    // MARK: Following the cluster
+    // MARK: Metadata changes
 
     /// Applies the configuration of a group.
     func updateGroup(_ id: String) {
         guard groups.owns(id) else { return }
-        let hasLetters = !context.view.image.configuration(.group, id)[DeadLetters.nameKey, default: ""].isEmpty
-        guard hasLetters, context.view.topic(id)?.configuration.queue.isQueue != true else { return _ = letterGroups.remove(id) }
-        guard letterGroups.count < KeptWindows.letterGroupsMax, letterGroups.insert(id).inserted else { return }
-        for topic in expiring.sorted().compactMap(context.view.topic) { keep([id], of: topic) }
+        let hasDeadLetterTopic = !context.view.image.configuration(.group, name: id)[
+            DeadLetterWriter.topicSetting, default: ""
+        ].isEmpty
+        guard hasDeadLetterTopic, context.view.topic(id)?.configuration.queue.isQueue != true else {
+            _ = deadLetterGroups.remove(id)
+            return
+        }
+        guard deadLetterGroups.count < SharePartitionPreloader.maxDeadLetterGroups, deadLetterGroups.insert(id).inserted
+        else { return }
+        for topic in expiring.sorted().compactMap(context.view.topic) { preload([id], of: topic) }
     }
 
     /// Applies the configuration and the leaders of a topic.
     func updateTopic(_ id: Uuid) {
-        lateTopics.remove(id)
+        pendingLeaderTopics.remove(id)
         expiring.remove(id)
         guard let topic = context.view.topic(id) else { return }
         let queue = topic.configuration.queue
         let expires = queue.ttl != nil || topic.replicas.values.contains { $0.hasSeenTtl.load(ordering: .relaxed) }
-        guard queue.isUsed || expires else { return }
+        guard queue.usesQueueFeatures || expires else { return }
         for (index, replica) in topic.replicas {
-            guard let partition = topic.image.partitions[index], partition.leader == context.node.nodeId else { continue }
-            if replica.leaderEpoch != partition.leaderEpoch { lateTopics.insert(id) }
+            guard let partition = topic.image.partitions[index], partition.leader == context.node.nodeId else {
+                continue
+            }
+            if replica.leaderEpoch != partition.leaderEpoch { pendingLeaderTopics.insert(id) }
             if expires, !queue.isQueue { expiring.insert(id) }
         }
-        keep(
-            queue.groups(ofTopic: topic.name).filter(groups.owns) + (expiring.contains(id) ? letterGroups.sorted() : []), of: topic)
+        preload(
+            queue.groups(ofTopic: topic.name).filter(groups.owns)
+                + (expiring.contains(id) ? deadLetterGroups.sorted() : []), of: topic)
     }
 
-    private func keep(_ ids: [String], of topic: TopicView) {
+    private func preload(_ ids: [String], of topic: TopicView) {
         for index in topic.replicas.keys.sorted() {
-            for id in ids { keep(SharePartitionKey(groupId: id, topicId: topic.id, partition: index)) }
+            for id in ids { preload(SharePartitionKey(groupId: id, topicId: topic.id, partition: index)) }
         }
     }
 
     // MARK: Loading
 
-    /// The partition of `key`, if this node leads it and the window shall be loaded.
+    /// Returns the replica if this node leads it and the share partition needs loading.
     private func replica(_ key: SharePartitionKey) -> Partition? {
-        guard !isClosed, groups.isServed, let topic = context.view.topic(key.topicId), let replica = topic.replicas[key.partition],
-            replica.leaderEpoch != nil, groups.groups[key.groupId]?.partitions[TopicIdPartition(key.topicId, key.partition)] == nil
+        guard !isClosed, groups.isEnabled, let topic = context.view.topic(key.topicId),
+            let replica = topic.replicas[key.partition],
+            replica.leaderEpoch != nil,
+            groups.groups[key.groupId]?.partitions[TopicIdPartition(key.topicId, partition: key.partition)] == nil
         else { return nil }
         let isNamed = topic.configuration.queue.groups(ofTopic: topic.name).contains(key.groupId)
-        return isNamed || (expiring.contains(key.topicId) && letterGroups.contains(key.groupId)) ? replica : nil
+        return isNamed || (expiring.contains(key.topicId) && deadLetterGroups.contains(key.groupId)) ? replica : nil
     }
 
-    /// Loads the window in its turn, or when its partition has records.
-    func keep(_ key: SharePartitionKey) {
+    /// Queues the share partition for loading, now or when its log has records.
+    func preload(_ key: SharePartitionKey) {
         guard let replica = replica(key) else { return }
-        if !replica.hasRecords, watched.contains(key) || watch(replica, key) { return }
-        if turns.add(key) { loadSoon() }
+        if !replica.hasRecords, watched.contains(key) || watch(replica, key: key) { return }
+        if limiter.add(key) { loadSoon() }
     }
 
-    /// Returns false if the partition has records by now. A change of the leader ends the watch, too.
-    private func watch(_ replica: Partition, _ key: SharePartitionKey) -> Bool {
+    /// Returns false if the log already has records. A leader change also triggers the watch.
+    private func watch(_ replica: Partition, key: SharePartitionKey) -> Bool {
         let groups = Confined(groups, to: context.loop)
         let token = replica.watch(above: replica.log.startOffset) {
             groups.confinement.post {
-                groups.value.kept.watched.remove(key)
-                groups.value.kept.keep(key)
+                groups.value.preloader.watched.remove(key)
+                groups.value.preloader.preload(key)
             }
         }
         if token != nil { watched.insert(key) }
@@ -102,38 +116,41 @@ final class KeptWindows {
     }
 
     private func loadSoon() {
-        guard !willLoad, turns.hasNext else { return }
-        willLoad = true
+        guard !isLoadScheduled, limiter.hasNext else { return }
+        isLoadScheduled = true
         context.loop.runNext { [self, groups] in
-            willLoad = false
-            for key in turns.takeNext() { load(key, groups) }
+            isLoadScheduled = false
+            for key in limiter.takeNext() { load(key, groups: groups) }
             loadSoon()
         }
     }
 
-    private func load(_ key: SharePartitionKey, _ groups: LocalShareGroups) {
+    private func load(_ key: SharePartitionKey, groups: LocalShareGroups) {
         guard let replica = replica(key), let epoch = replica.leaderEpoch else { return }
-        turns.begin(key)
-        _ = groups.group(key.groupId, opens: true)?.leader(of: replica, in: epoch)
+        limiter.begin(key)
+        _ = groups.group(key.groupId, createsIfMissing: true)?.leader(of: replica, in: epoch)
     }
 
-    /// Loads the window of the queue `name` before those that wait, if it has records.
-    func loadAtOnce(ofQueue name: String) {
-        guard let topic = context.view.topic(name), topic.configuration.queue.isQueue, topic.replicas[0]?.hasRecords ?? false else {
+    /// Loads a nonempty queue ahead of the others.
+    func loadImmediately(ofQueue name: String) {
+        guard let topic = context.view.topic(name), topic.configuration.queue.isQueue,
+            topic.replicas[0]?.hasRecords ?? false
+        else {
             return
         }
-        load(SharePartitionKey(groupId: name, topicId: topic.id, partition: 0), groups)
+        load(SharePartitionKey(groupId: name, topicId: topic.id, partition: 0), groups: groups)
     }
 
-    /// The window is loaded, or cannot be.
-    func finishLoading(_ key: SharePartitionKey) { if turns.finish(key) { loadSoon() } }
+    /// Frees the loading slot, after success or failure.
+    func finishLoading(_ key: SharePartitionKey) { if limiter.finish(key) { loadSoon() } }
 
-    /// A window was given up. One that has failed is loaded again only for a group that must do the records, and after a delay.
+    /// Reloads an unloaded share partition that still has work. After a failure, only a required group is retried, with
+    /// a delay.
     func handleEnd(of partition: SharePartitionLeader, hasFailed: Bool) {
         let key = partition.stateKey
-        guard hasFailed else { return partition.isKept ? keep(key) : () }
-        guard partition.duties != nil else { return }
-        _ = context.loop.schedule(at: context.loop.now + .seconds(1)) { [groups] in groups.kept.keep(key) }
+        guard hasFailed else { return partition.hasBackgroundWork ? preload(key) : () }
+        guard partition.retention != nil else { return }
+        _ = context.loop.schedule(at: context.loop.now + .seconds(1)) { [groups] in groups.preloader.preload(key) }
     }
 }
 

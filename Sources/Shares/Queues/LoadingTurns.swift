@@ -1,33 +1,34 @@
-// Which windows load their stored states now, and which wait for their turn: a node with many queues does not ask for all states at once.
+// Limits how many share partitions load their state concurrently, so that a node with many queues does not flood the
+// share coordinators.
 
-package struct LoadingTurns<Key: Hashable> {
-    private let loadingMax: Int
-    /// In order, and as a set. `Set(waiting) == isWaiting`.
+package struct LoadLimiter<Key: Hashable> {
+    private let maxLoading: Int
+    /// In arrival order. `waitingKeys` has the same keys.
     private var waiting: [Key] = []
-    private var isWaiting: Set<Key> = []
-    /// More than `loadingMax` if some have begun out of turn.
+    private var waitingKeys: Set<Key> = []
+    /// Can exceed `maxLoading`, because urgent loads bypass the queue.
     private var loading: Set<Key> = []
 
-    package init(loadingMax: Int) { self.loadingMax = loadingMax }
+    package init(maxLoading: Int) { self.maxLoading = maxLoading }
 
-    package var hasNext: Bool { !waiting.isEmpty && loading.count < loadingMax }
+    package var hasNext: Bool { !waiting.isEmpty && loading.count < maxLoading }
 
-    /// Returns false if it waits already.
+    /// Returns false if the key is already queued.
     package mutating func add(_ key: Key) -> Bool {
-        guard isWaiting.insert(key).inserted else { return false }
+        guard waitingKeys.insert(key).inserted else { return false }
         waiting.append(key)
         return true
     }
 
-    /// Removes and returns those whose turn has come.
+    /// Dequeues as many keys as there are free slots.
     package mutating func takeNext() -> [Key] {
-        let next = Array(waiting.prefix(max(0, loadingMax - loading.count)))
+        let next = Array(waiting.prefix(max(0, maxLoading - loading.count)))
         waiting.removeFirst(next.count)
-        isWaiting.subtract(next)
+        waitingKeys.subtract(next)
         return next
     }
 
-    /// In its turn, or out of it.
+    /// Occupies a slot, whether or not the key was queued.
     package mutating func begin(_ key: Key) { loading.insert(key) }
 
     /// Returns false if it was not loading.

@@ -1,7 +1,7 @@
-// The window of a queue for a protocol that hands out its messages by itself. Members of the share group may work beside it: each record is
-// held by one of them, or by the cursor.
+// Gives AMQP message-by-message access to a queue's share partition. Kafka share consumers can read the same queue:
+// each record is acquired by either a member or the cursor.
 //
-// Owner: the loop of the queues.
+// Owner: the queue loop.
 
 package import Basics
 package import Bytes
@@ -10,62 +10,71 @@ package import Monitoring
 package import Replication
 import WireProtocol
 
-/// A protocol that serves queues beside Kafka's. Owner: the loop of the queues.
-package protocol QueueProtocol: AnyObject {
-    /// The loop has a newer view.
+/// A non-Kafka protocol that serves queues. Owner: the queue loop.
+package protocol QueueFrontend: AnyObject {
+    /// Applies new cluster metadata.
     func updateView()
-    /// Takes what another broker has sent, and returns the receipt.
-    func receive(mail: ByteSlice) -> ByteSlice
-    /// Nil while it has had nothing to do.
+    /// Handles encoded messages from another broker, and returns the receipt.
+    func receive(peerMessages: ByteSlice) -> ByteSlice
+    /// Metrics; nil until the front end is first used.
     var sample: AmqpSample? { get }
-    /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is stored.
+    /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is
+    /// stored.
     func prepareHandover(_ completion: @escaping () -> Void)
-    /// The node stops.
     func close()
 }
 
 package final class QueueCursor {
     private let partition: SharePartitionLeader
-    /// Is called when records may have come, or when the window has opened or ended. It must not use the cursor at once.
+    /// Called when records may have arrived, or the share partition has loaded or closed. It must not use the cursor
+    /// synchronously.
     let onChange: () -> Void
     private var hasChanged = false
 
-    /// Loads the window of the group `id` for a partition that this node leads in `epoch`. It stays until `close`.
+    /// Loads the share partition of group `id`, and keeps it loaded until `close`. This node must lead the replica in
+    /// `epoch`.
     package init?(
-        _ groups: LocalShareGroups, _ id: String, _ replica: Partition, in epoch: LeaderEpoch, onChange: @escaping () -> Void
+        _ groups: LocalShareGroups, id: String, replica: Partition, in epoch: LeaderEpoch,
+        onChange: @escaping () -> Void
     ) {
-        guard let group = groups.group(id, opens: true) else { return nil }
-        (partition, self.onChange) = (group.leader(of: replica, in: epoch), onChange)
+        guard let group = groups.group(id, createsIfMissing: true) else { return nil }
+        partition = group.leader(of: replica, in: epoch)
+        self.onChange = onChange
         partition.cursor = self
     }
 
     package var isOpen: Bool { partition.isActive && partition.window.hasStoredStart }
     package var hasEnded: Bool { !partition.isActive && !partition.isReading || partition.isClosed }
 
-    /// Whether no other broker can lead the partition. If that is not known, `onChange` follows when it is.
+    /// Returns whether this broker is certainly still the leader. If not, starts a check that ends with `onChange`.
     package func confirmLeadership() -> Bool {
         if !partition.isConfirmed { partition.confirm() }
         return partition.isConfirmed
     }
 
-    /// The end of the records that may be handed out.
+    /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
-    package var readyCount: Int { Int(max(0, end - partition.window.passedOffset)) }
-    package var firstReady: Int64? { if case let first = partition.window.firstReady, first < end { first } else { nil } }
+    package var readyCount: Int { Int(max(0, end - partition.window.backlogStart)) }
+    package var firstReady: Int64? {
+        if case let first = partition.window.firstReady, first < end { first } else { nil }
+    }
 
-    /// The stored state has room for so many held records, and for so many runs beside them, whatever becomes of each.
-    package var heldMax: Int { min(10_000, partition.window.settings.unfinishedMax * 2 / 3) }
-    package var hasFewRuns: Bool { partition.window.runs.count < heldMax }
+    /// The stored state always fits this many acquired records plus as many other runs, whatever their outcomes.
+    package var maxAcquired: Int { min(10_000, partition.window.settings.maxUnfinished * 2 / 3) }
+    package var hasFewRuns: Bool { partition.window.runs.count < maxAcquired }
 
-    /// Returns how often a record that waits was delivered; nil if it does not wait.
-    package func deliveryCount(ofReady offset: Int64) -> Int? { partition.window.deliveryCount(ofReady: offset).map { Int($0) } }
+    /// Returns nil if the record is not ready.
+    package func deliveryCount(ofReady offset: Int64) -> Int? {
+        partition.window.deliveryCount(ofReady: offset).map { Int($0) }
+    }
 
-    /// Returns how often a held record was delivered.
-    package func deliveryCount(ofHeld offset: Int64) -> Int { Int(partition.window.state(of: offset)?.deliveryCount ?? 0) }
+    package func deliveryCount(ofAcquired offset: Int64) -> Int {
+        Int(partition.window.state(of: offset)?.deliveryCount ?? 0)
+    }
 
-    package func hold(_ offset: Int64) -> Bool {
+    package func acquire(_ offset: Int64) -> Bool {
         hasChanged = true
-        return offset < partition.replica.log.endOffset.rawValue && partition.window.hold(offset)
+        return offset < partition.replica.log.endOffset.rawValue && partition.window.acquireForCursor(offset)
     }
 
     package func release(_ offsets: [Int64], wereSent: Bool) {
@@ -73,9 +82,9 @@ package final class QueueCursor {
         partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent)
     }
 
-    package func finish(_ offsets: [Int64], _ cause: DeadLetterCause?) {
+    package func finish(_ offsets: [Int64], cause: DeadLetterCause?) {
         hasChanged = true
-        partition.window.finish(held: QueueCursor.ranges(offsets), cause)
+        partition.window.finish(held: QueueCursor.ranges(offsets), cause: cause)
     }
 
     private static func ranges(_ offsets: [Int64]) -> [ClosedRange<Int64>] {
@@ -93,13 +102,13 @@ package final class QueueCursor {
         partition.window.purge(below: end)
     }
 
-    /// Follows the log: its first records may have been deleted.
+    /// Drops records below the log start offset.
     package func refresh() { partition.window.updateLogStart(partition.replica.log.startOffset.rawValue) }
 
-    /// Lets members and limits follow the changes so far.
-    package func announce() {
+    /// Notifies share consumers and length limits of the changes so far.
+    package func publishChanges() {
         guard exchange(&hasChanged, with: false) else { return }
-        partition.duties?.update()
+        partition.retention?.update()
         partition.group.serveParked()
     }
 
@@ -109,10 +118,10 @@ package final class QueueCursor {
         set { partition.changeCheckpoint { $0.deliveries = newValue } }
     }
 
-    /// Writes the changes so far. `then` learns whether they are stored.
-    package func store(then: @escaping (Bool) -> Void) { partition.store { then($0.code == .none) } }
+    /// Writes the changes so far, and reports whether that succeeded.
+    package func store(completion: @escaping (Bool) -> Void) { partition.store { completion($0.code == .none) } }
 
-    /// What the cursor holds waits again in the next window.
+    /// Unloads the share partition. Its acquired records are ready again after the next load.
     package func close() {
         partition.cursor = nil
         partition.group.remove(partition)
@@ -120,17 +129,19 @@ package final class QueueCursor {
 }
 
 extension LocalShareGroups {
-    /// The messages of a queue that this node leads, and the members of its share group. Until its window is loaded, all records of the
-    /// log count as ready.
+    /// Counts the messages and share consumers of a queue that this node leads. Until its state is loaded, all records
+    /// count as ready.
     package func length(ofQueue replica: Partition) -> (ready: Int, held: Int, members: Int) {
-        kept.loadAtOnce(ofQueue: replica.id.topic)
+        preloader.loadImmediately(ofQueue: replica.id.topic)
         let group = groups[replica.id.topic]
         let members = group?.sessions.count ?? 0
-        guard let partition = group?.partitions.values.first(where: { $0.replica === replica }), partition.isActive else {
+        guard let partition = group?.partitions.values.first(where: { $0.replica === replica }), partition.isActive
+        else {
             return (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, members)
         }
         return (
-            Int(max(0, partition.readableEnd.rawValue - partition.window.passedOffset)), partition.window.counts.acquired, members
+            Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart)),
+            partition.window.counts.acquired, members
         )
     }
 }

@@ -1,10 +1,10 @@
-// What a window does for a topic whose records its group must do: it gives up the oldest ones beyond the limit, and reports to the partition
-// how much waits and what may be deleted (`Replication/Partition+Backlog`).
+// Enforces a queue's length limits and retention for one required share group. It drops the oldest records beyond the
+// limit, and tells the partition how large the backlog is and what may be deleted (`Replication/Partition+Backlog`).
 //
-// Rule: a record may be deleted when it has been stored as done for `martlet.queue.keep.ms`, and the coordinator of the state confirms that
-// then: the group may have been reset meanwhile without the leader noticing.
+// Invariant: a record is deletable only after its completion has been stored for `martlet.queue.keep.ms` and the share
+// coordinator has confirmed the state. The group may have been reset without the leader noticing.
 //
-// Owner: the loop of the group.
+// Owner: the group's loop.
 
 import Basics
 import Configuration
@@ -13,25 +13,25 @@ import Log
 import Operations
 import Replication
 
-final class QueueDuties {
-    /// How often the stored state is compared with the window while others rely on the report.
+final class QueueRetention {
+    /// How often the stored state is checked for a reset while the partition relies on the report.
     private static let checkInterval = Duration.seconds(2)
 
-    /// The owner of this object. Closures that wait have references of their own.
+    /// Owns this object. Pending callbacks capture it strongly.
     private unowned let partition: SharePartitionLeader
     private var progress = GroupProgress()
     private var reported: GroupProgress?
-    /// All records below `offset` were stored as done by `time`. The offsets rise.
-    private var marks: [(offset: Offset, time: Instant)] = []
+    /// All records below `offset` were stored as complete by `time`. Offsets ascend.
+    private var completionMarks: [(offset: Offset, time: Instant)] = []
     private var timer: (token: TimerToken, deadline: Instant)?
     private var isChecking = false
     private var retryTime = Instant.none
     /// The records whose bytes were counted last.
     private var measured: Range<Offset>?
     private var isMeasuring = false
-    /// Offsets below `scannedEnd` that have no records for members, in order, and their number. Those of dropped records are removed.
-    private var voids: ArraySlice<Range<Int64>> = []
-    private var voidCount: Int64 = 0
+    /// Ascending ranges below `scannedEnd` without deliverable records. Ranges among dropped records are removed.
+    private var skippedRanges: ArraySlice<Range<Int64>> = []
+    private var skippedCount: Int64 = 0
     private var scannedEnd: Int64 = 0
     private var isScanning = false
     private var isClosed = false
@@ -42,16 +42,19 @@ final class QueueDuties {
     private var log: PartitionLog { partition.replica.log }
     private var now: Instant { partition.loop.now }
 
-    func applySettings() { (reported, measured) = (nil, nil) }
+    func applySettings() {
+        reported = nil
+        measured = nil
+    }
 
-    /// Follows a change of the window or of the log.
+    /// Call after the share partition or the log has changed.
     func update() {
-        if !queue.rejects, let most = queue.recordsMax { dropOldest(keeping: Int64(most)) }
-        if queue.bytesMax != nil { measure() }
-        if queue.isQueue { markDone() }
-        progress.passed = Offset(partition.window.passedOffset)
+        if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { dropOldest(keeping: Int64(maximum)) }
+        if queue.maxBytes != nil { measure() }
+        if queue.isQueue { recordCompletion() }
+        progress.passed = Offset(partition.window.backlogStart)
         report()
-        arm()
+        scheduleTimer()
     }
 
     private func report() {
@@ -66,21 +69,25 @@ final class QueueDuties {
         partition.replica.report(nil, of: partition.group.id, in: partition.leaderEpoch)
     }
 
-    // MARK: Records
+    // MARK: Record limit
 
-    /// Ends of transactions and aborted records have offsets, but must not push records out of the queue.
-    private func dropOldest(keeping most: Int64) {
-        let (passed, end) = (partition.window.passedOffset, partition.readableEnd.rawValue)
-        guard end - passed > most else { return }
-        while let first = voids.first, first.upperBound <= passed { removeFirstVoid() }
+    /// Transaction markers and aborted records occupy offsets, but do not count toward the limit.
+    private func dropOldest(keeping maximum: Int64) {
+        let passed = partition.window.backlogStart
+        let end = partition.readableEnd.rawValue
+        guard end - passed > maximum else { return }
+        while let first = skippedRanges.first, first.upperBound <= passed { removeFirstSkippedRange() }
         guard scan(max(scannedEnd, passed), upTo: end) else { return }
-        while let first = voids.first, first.lowerBound < end - most - voidCount { removeFirstVoid() }
-        partition.window.dropOldest(until: end - most - voidCount)
+        while let first = skippedRanges.first, first.lowerBound < end - maximum - skippedCount {
+            removeFirstSkippedRange()
+        }
+        partition.window.dropOldest(until: end - maximum - skippedCount)
     }
 
-    private func removeFirstVoid() { voidCount -= Int64(voids.removeFirst().count) }
+    private func removeFirstSkippedRange() { skippedCount -= Int64(skippedRanges.removeFirst().count) }
 
-    /// Reads the headers of the next batches. Returns whether it has reached `end`; else the window is updated when it can go on.
+    /// Scans batch headers for `skippedRanges`. Returns false if it has not reached `end`; it then resumes with another
+    /// update.
     private func scan(_ first: Int64, upTo end: Int64) -> Bool {
         guard first < end else { return true }
         guard !isScanning else { return false }
@@ -91,58 +98,62 @@ final class QueueDuties {
         let budget = ShareBudget(records: 10_000, bytes: 4 << 20, batchSize: 1, isExact: false)
         do throws(ShareReadError) {
             let batches = try partition.describe(
-                partition.read(from: Offset(first), Offset(end), recordsMax: budget.records, bytesMax: budget.bytes))
-            for batch in batches where batch.isVoid {
-                voids.append(max(first, batch.first)..<batch.last + 1)
-                voidCount += batch.last + 1 - max(first, batch.first)
+                partition.read(
+                    from: Offset(first), limit: Offset(end), maxRecords: budget.records, maxBytes: budget.bytes))
+            for batch in batches where batch.isSkipped {
+                skippedRanges.append(max(first, batch.first)..<batch.last + 1)
+                skippedCount += batch.last + 1 - max(first, batch.first)
             }
             scannedEnd = batches.last.map { $0.last + 1 } ?? end
             isScanning = scannedEnd < end
-            if isScanning { _ = partition.loop.schedule(at: now, resume) }
+            if isScanning { _ = partition.loop.schedule(at: now, action: resume) }
         } catch {
             isScanning = true
             switch error {
-            case .needsDisk(let offset): partition.load(from: offset, budget, then: resume)
-            case .failed: _ = partition.loop.schedule(at: now + QueueDuties.checkInterval, resume)
+            case .needsDisk(let offset): partition.load(from: offset, budget: budget, completion: resume)
+            case .failed: _ = partition.loop.schedule(at: now + QueueRetention.checkInterval, action: resume)
             }
         }
         return !isScanning
     }
 
-    // MARK: Bytes
+    // MARK: Byte limit
 
-    /// Finds where the records that wait begin, and which of them exceed the limit.
+    /// Finds the backlog's position in the log, and the records that exceed the byte limit.
     private struct Measurement: Sendable {
         typealias Found = (place: LogPlace, firstKept: Offset)
 
         let log: PartitionLog
         let waiting: Range<Offset>
-        /// Nil if no record is given up.
-        let bytesMax: Int?
+        /// Nil if the queue rejects new records instead of dropping old ones.
+        let maxBytes: Int?
 
         func run(_ wait: DiskAccess) throws(LogReadError) -> Found {
-            let place = try log.place(of: waiting.lowerBound, wait)
-            guard let bytesMax, log.byteCount(from: place) > bytesMax else { return (place, waiting.lowerBound) }
-            let end = try log.place(of: waiting.upperBound, wait)
-            let excess = log.byteCount(from: place) - log.byteCount(from: end) - bytesMax
-            return (place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, wait))
+            let place = try log.place(of: waiting.lowerBound, wait: wait)
+            guard let maxBytes, log.byteCount(from: place) > maxBytes else { return (place, waiting.lowerBound) }
+            let end = try log.place(of: waiting.upperBound, wait: wait)
+            let excess = log.byteCount(from: place) - log.byteCount(from: end) - maxBytes
+            return (
+                place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, wait: wait)
+            )
         }
     }
 
     private func measure() {
-        let first = Offset(partition.window.passedOffset)
-        let waiting = first..<(queue.rejects ? first : max(first, partition.readableEnd))
+        let first = Offset(partition.window.backlogStart)
+        let waiting = first..<(queue.rejectsOnOverflow ? first : max(first, partition.readableEnd))
         guard !isMeasuring, waiting != measured else { return }
         measured = waiting
-        let measurement = Measurement(log: log, waiting: waiting, bytesMax: queue.rejects ? nil : queue.bytesMax)
+        let measurement = Measurement(
+            log: log, waiting: waiting, maxBytes: queue.rejectsOnOverflow ? nil : queue.maxBytes)
         if let found = try? measurement.run(.memoryOnly) { return apply(found, of: waiting) }
         isMeasuring = true
         partition.runOnPool {
             try? measurement.run(.mayBlock)
-        } then: { [self, partition] found in
+        } completion: { [self, partition] found in
             isMeasuring = false
             guard !isClosed else { return }
-            // After a failure the next change of the log or the window measures again.
+            // After a failure, the next update measures again.
             if let found { apply(found, of: waiting) }
             partition.update()
         }
@@ -155,32 +166,38 @@ final class QueueDuties {
 
     // MARK: Deletion
 
-    private func markDone() {
+    private func recordCompletion() {
         let start = Offset(partition.window.startOffset)
-        guard start > marks.last?.offset ?? progress.deletable, start > log.startOffset else { return }
-        if let last = marks.last, last.time > now { return marks[marks.count - 1].offset = start }
-        // One mark is for all that is done until its time, so that there are few.
-        marks.append((start, now + max(queue.keepTime / 8, .milliseconds(500))))
+        guard start > completionMarks.last?.offset ?? progress.deletable, start > log.startOffset else { return }
+        if let last = completionMarks.last, last.time > now {
+            completionMarks[completionMarks.count - 1].offset = start
+            return
+        }
+        // A mark covers everything that completes until its time, which keeps the list short.
+        completionMarks.append((start, now + max(queue.processedRetention / 8, .milliseconds(500))))
     }
 
-    /// Whether the partition may act by the report of a window that a reset has made wrong. Members would have noticed the reset.
+    /// Whether an unnoticed offset reset could make the partition wrongly delete or reject records. With members, a
+    /// reset is noticed when they join.
     private var isReliedOn: Bool {
-        let refuses = queue.rejects && queue.hasLimit && progress.passed < partition.replica.highWatermark
+        let refuses = queue.rejectsOnOverflow && queue.hasLimit && progress.passed < partition.replica.highWatermark
         return progress.deletable > log.startOffset || (refuses && partition.group.sessions.isEmpty)
     }
 
-    private func arm() {
-        let due = marks.first.map { max($0.time + queue.keepTime, retryTime) } ?? .distantFuture
-        let deadline = isReliedOn ? min(due, now + QueueDuties.checkInterval) : due
+    private func scheduleTimer() {
+        let due = completionMarks.first.map { max($0.time + queue.processedRetention, retryTime) } ?? .distantFuture
+        let deadline = isReliedOn ? min(due, now + QueueRetention.checkInterval) : due
         guard !isChecking, deadline < timer?.deadline ?? .distantFuture else { return }
         if let timer { partition.loop.cancel(timer.token) }
         timer = (partition.loop.schedule(at: deadline) { [weak self] in self?.check() }, deadline)
     }
 
-    /// Asks the coordinator of the state whether the window still belongs to it.
+    /// Asks the share coordinator whether the group has been reset, and releases the records whose keep time is over.
     private func check() {
-        (timer, isChecking) = (nil, true)
-        let (asked, hadStart) = (now, partition.window.hasStoredStart)
+        timer = nil
+        isChecking = true
+        let requestTime = now
+        let hadStart = partition.window.hasStoredStart
         partition.states.summarize(partition.stateKey) { [self, partition] result in
             isChecking = false
             guard !isClosed else { return }
@@ -188,7 +205,9 @@ final class QueueDuties {
             guard stored.stateEpoch == partition.window.stateEpoch, stored.startOffset != nil || !hadStart else {
                 return partition.group.remove(partition)
             }
-            while let mark = marks.first, mark.time + queue.keepTime <= asked { progress.deletable = marks.removeFirst().offset }
+            while let mark = completionMarks.first, mark.time + queue.processedRetention <= requestTime {
+                progress.deletable = completionMarks.removeFirst().offset
+            }
             partition.update()
             partition.group.removeIfUnused(partition)
         }
@@ -196,8 +215,11 @@ final class QueueDuties {
 
     /// Nothing is deleted while the coordinator does not respond.
     private func checkLater() {
-        if progress.deletable > .zero { marks.insert((progress.deletable, now + (.zero - queue.keepTime)), at: 0) }
-        (progress.deletable, retryTime) = (.zero, now + QueueDuties.checkInterval)
+        if progress.deletable > .zero {
+            completionMarks.insert((progress.deletable, now + (.zero - queue.processedRetention)), at: 0)
+        }
+        progress.deletable = .zero
+        retryTime = now + QueueRetention.checkInterval
         partition.update()
     }
 }

@@ -1,5 +1,5 @@
-// Finds out when records expire, before members get them. The pool reads the records for that, unless the topic has no expiry and this leader
-// has appended them all without seeing the header `martlet-ttl`.
+// Determines the expiry times of records before they are delivered. The thread pool decodes the records, unless the
+// topic has no TTL and this leader appended them all without seeing a `martlet-ttl` header.
 
 import Basics
 import Configuration
@@ -14,51 +14,55 @@ import Replication
 import WireProtocol
 
 extension SharePartitionLeader {
-    /// The window knows the expiries of so many records that wait: without members, and with them.
+    /// How many waiting records have their expiry read ahead, without and with members.
     private static let lookahead = (alone: 64, withMembers: 1000)
 
     func readExpiries() {
-        // The end is read first: a record with the header is noted before it can be read.
+        // Read the end first: a TTL header is recorded before its record becomes readable.
         let end = readableEnd.rawValue
         if queue.ttl == nil, !hasStaleExpiries, window.expiriesEnd >= replica.ttlHeadersEnd.rawValue {
-            return window.passExpiries(upTo: end)
+            return window.skipExpiries(upTo: end)
         }
         window.updateLogStart(replica.log.startOffset.rawValue)
-        let count = group.sessions.isEmpty ? SharePartitionLeader.lookahead.alone : SharePartitionLeader.lookahead.withMembers
+        let count =
+            group.sessions.isEmpty ? SharePartitionLeader.lookahead.alone : SharePartitionLeader.lookahead.withMembers
         guard let next = window.nextExpiries(for: count) else { return }
-        window.passExpiries(upTo: next)
-        // Where many have expired, more will follow.
+        window.skipExpiries(upTo: next)
+        // If everything read so far has expired, read a larger chunk.
         let wanted =
-            window.counts.fresh == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits ? TraitReader.countMax : count
-        readTraits(from: next, count: min(wanted, max(window.room, Int(window.endOffset - next))))
+            window.counts.fresh == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
+            ? TraitReader.maxCount : count
+        readTraits(from: next, count: min(wanted, max(window.capacity, Int(window.endOffset - next))))
     }
 
-    /// Whether records of the window may have the expiry that the topic had before.
+    /// Whether in-flight records may still have expiries from the topic's previous TTL.
     private var hasStaleExpiries: Bool { hasReadTraits && window.expiriesEnd < window.endOffset }
 
-    /// Has the pool read what some `count` records from `next` on say of themselves, unless it is busy with others.
+    /// Reads the keys, priorities and TTLs of about `count` records on the pool, unless a read is in progress.
     func readTraits(from next: Int64, count: Int) {
-        let (limit, ttl) = (readableEnd, queue.ttl)
+        let limit = readableEnd
+        let ttl = queue.ttl
         guard !isReadingTraits, traitsError == nil, next < limit.rawValue else { return }
         isReadingTraits = true
         let reader = TraitReader(
-            log: replica.log, range: Offset(next)..<limit, countMax: min(count, TraitReader.countMax),
+            log: replica.log, range: Offset(next)..<limit, maxCount: min(count, TraitReader.maxCount),
             isCommittedOnly: group.settings.isCommittedOnly, ttl: ttl)
         runOnPool(reader.read) { [self] found in
             if case .failure(.log(.storage(.inBucket))) = found {
-                _ = loop.schedule(at: loop.now + LoopContext.bucketDelay) { [self] in
+                _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
                     isReadingTraits = false
                     update()
                     group.serveParked()
                 }
                 return
             }
-            (isReadingTraits, hasReadTraits) = (false, true)
+            isReadingTraits = false
+            hasReadTraits = true
             switch found {
             case .success(let found): if ttl == queue.ttl { add(found, from: next) }
-            // The log has lost its first records meanwhile.
+            // The log start offset advanced during the read.
             case .failure(.log(.offsetOutOfRange)) where replica.log.startOffset.rawValue > next: break
-            case .failure(.record) where !window.settings.needsTraits && ttl == nil: passBatch(at: next)
+            case .failure(.record) where !window.settings.needsTraits && ttl == nil: skipBatch(at: next)
             case .failure(let error): handle(error)
             }
             _ = handleDeadlines()
@@ -73,21 +77,21 @@ extension SharePartitionLeader {
         guard first <= window.expiriesEnd else { return }
         var moment = moment
         moment.expiryClock = context.replicas.local.maintenance.time()
-        window.addExpiries(found.records, in: first...found.last, moment)
+        window.addExpiries(found.records, in: first...found.last, moment: moment)
     }
 
-    /// Nobody can read the records of this batch, so they name no expiry. Members get them, and can reject them.
-    private func passBatch(at offset: Int64) {
-        let batch = try? read(from: Offset(offset), readableEnd, recordsMax: 1, bytesMax: 1).first
-        if offset <= window.expiriesEnd { window.passExpiries(upTo: batch?.header.nextOffset.rawValue ?? offset + 1) }
+    /// Treats an undecodable batch as having no expiry. Members receive it, and can reject it.
+    private func skipBatch(at offset: Int64) {
+        let batch = try? read(from: Offset(offset), limit: readableEnd, maxRecords: 1, maxBytes: 1).first
+        if offset <= window.expiriesEnd { window.skipExpiries(upTo: batch?.header.nextOffset.rawValue ?? offset + 1) }
     }
 
-    /// The next member that finds nothing gets the error. Members may still acknowledge the records that they have.
+    /// The next fetch that finds no records gets the error. Acknowledgements still work.
     private func handle(_ error: TraitReader.Failure) {
         traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
         context.logger.warning(
-            "share", "cannot read the keys, priorities and expiries of records; trying again",
-            [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
+            "share", message: "cannot read the keys, priorities and expiries of records; trying again",
+            fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
         _ = loop.schedule(at: loop.now + .seconds(10)) { [weak self] in
             self?.traitsError = nil
             self?.update()

@@ -1,8 +1,9 @@
-// The data that a partition leader stores with each write of a share state, and that the next leader uses to check that state.
+// The data that a partition leader stores with each write of a share state, and that the next leader uses to check that
+// state.
 //
-// The state and the log are replicated separately. After a power loss, a replaced disk or an unclean election, the log can be shorter
-// than the state, and then reuses offsets that the state marks as acknowledged. The log end offset does not reveal this once producers
-// have appended again, so the checkpoint records the log's leader epochs.
+// The state and the log are replicated separately. After a power loss, a replaced disk or an unclean election, the log
+// can be shorter than the state, and then reuses offsets that the state marks as acknowledged. The log end offset does
+// not reveal this once producers have appended again, so the checkpoint records the log's leader epochs.
 
 package import Basics
 package import Bytes
@@ -11,8 +12,8 @@ import WireProtocol
 
 package struct ShareCheckpoint: Equatable, Sendable {
     /// The size limit of an encoded checkpoint. 256 priority levels take less than 3 KiB.
-    static let bytesMax = 4096
-    private static let epochsMax = 4
+    static let maxBytes = 4096
+    private static let maxEpochs = 4
 
     /// Rises with each change, so that the coordinator can recognize a delayed or repeated write.
     package var revision: Int64 = 0
@@ -22,7 +23,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
 
     package init() {}
 
-    package mutating func recordEpochs(of log: LeaderEpochs) { epochs = log.entries.suffix(ShareCheckpoint.epochsMax) }
+    package mutating func recordEpochs(of log: LeaderEpochs) { epochs = log.entries.suffix(ShareCheckpoint.maxEpochs) }
 
     /// Returns the offset below which a log with these epochs and offsets has the records that the state refers to.
     package func validEnd(in log: LeaderEpochs, offsets: Range<Offset>) -> Offset {
@@ -41,8 +42,8 @@ package struct ShareCheckpoint: Equatable, Sendable {
         return offsets.lowerBound
     }
 
-    /// Returns the checkpoint of a state whose start offset an operator has set. That offset refers to the current log, whose epochs the
-    /// coordinator does not know. The delivery bounds still apply. `previous` is nil for a new state.
+    /// Returns the checkpoint of a state whose start offset an operator has set. That offset refers to the current log,
+    /// whose epochs the coordinator does not know. The delivery bounds still apply. `previous` is nil for a new state.
     static func afterReset(of previous: ByteSlice?) -> ByteSlice {
         guard let previous else {
             var initial = ShareCheckpoint()
@@ -61,7 +62,9 @@ package struct ShareCheckpoint: Equatable, Sendable {
         var reader = ByteReader(bytes)
         guard let data = try? ShareCheckpointData(from: &reader, version: 0) else { return nil }
         revision = data.revision
-        epochs = data.epochs.map { LeaderEpochs.Entry(epoch: LeaderEpoch($0.epoch), start: Offset(max(0, $0.startOffset))) }
+        epochs = data.epochs.map {
+            LeaderEpochs.Entry(epoch: LeaderEpoch($0.epoch), start: Offset(max(0, $0.startOffset)))
+        }
         guard data.deliveryEnd >= 0 else { return }
         var bounds = DeliveryBounds(end: data.deliveryEnd)
         bounds.reservationId = data.reservationId

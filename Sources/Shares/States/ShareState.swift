@@ -1,5 +1,5 @@
-// The stored state of a partition in a share group: the offset below which all records are done, and the state of later records
-// that members have had.
+// The stored state of a share partition: the start offset, below which all records are complete, and the states of the
+// delivered records above it.
 
 package import Basics
 package import Bytes
@@ -10,13 +10,13 @@ package struct ShareStateBatch: Hashable, Sendable {
     package var last: Int64
     package var state: ShareRecordState
     package var deliveryCount: Int16
-    /// Available records are not delivered again before this time; nil if they may be at once. Only ranges with the same time
-    /// join.
+    /// The end of an available record's retry backoff, if any. Only ranges with the same time are merged.
     package var notBefore: Timestamp?
-    /// Why records are archiving, if their number of deliveries does not say it.
+    /// Why the records are being dead-lettered, unless the delivery count implies it.
     package var cause: DeadLetterCause?
 
-    package init(first: Int64, last: Int64, state: ShareRecordState, deliveryCount: Int16, notBefore: Timestamp? = nil) {
+    package init(first: Int64, last: Int64, state: ShareRecordState, deliveryCount: Int16, notBefore: Timestamp? = nil)
+    {
         self.first = first
         self.last = last
         self.state = state
@@ -24,17 +24,18 @@ package struct ShareStateBatch: Hashable, Sendable {
         self.notBefore = notBefore
     }
 
-    /// Whether the records of both differ in nothing but their offsets.
-    func isLike(_ other: ShareStateBatch) -> Bool {
-        state == other.state && deliveryCount == other.deliveryCount && notBefore == other.notBefore && cause == other.cause
+    /// Whether the two ranges differ only in their offsets.
+    func hasSameState(_ other: ShareStateBatch) -> Bool {
+        state == other.state && deliveryCount == other.deliveryCount && notBefore == other.notBefore
+            && cause == other.cause
     }
 }
 
-/// The state of a record in a share group. The numbers are those of the log.
+/// A record's delivery state. The raw values are stored.
 package enum ShareRecordState: Int8, CaseIterable, Sendable {
     /// May be delivered.
     case available = 0
-    /// With a member. It is never stored: a new leader delivers the record again.
+    /// Locked by a member. Never stored, so a new leader redelivers the record.
     case acquired
     /// A member has accepted it.
     case acknowledged
@@ -49,14 +50,14 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
 
 /// The stored state of one partition in one share group.
 package struct ShareState: Equatable, Sendable {
-    /// The epoch of a state that the leader of its partition has begun. Those of groups are higher.
+    /// The epoch of a state that the partition leader initialized. The group coordinator uses higher ones.
     static let firstEpoch: Int32 = 0
 
-    /// Rises when the start offset is set from outside, by AlterShareGroupOffsets.
+    /// Increases when AlterShareGroupOffsets resets the start offset.
     package var stateEpoch: Int32
-    /// The offset before which all is done; nil if no record was delivered and the group's settings decide on the start.
+    /// All records below this offset are complete. Nil until the first leader has applied `share.auto.offset.reset`.
     package var startOffset: Int64?
-    /// How many records from `startOffset` on are done; nil if unknown.
+    /// The number of complete records from `startOffset` on; nil if unknown.
     package var completeCount: Int32?
     /// In order, without overlap.
     package var batches: [ShareStateBatch]
@@ -78,6 +79,7 @@ package struct ShareState: Equatable, Sendable {
         startOffset = startOffset.map { min($0, end) }
         batches.removeAll { $0.first >= end }
         if let index = batches.indices.last { batches[index].last = min(batches[index].last, end - 1) }
-        completeCount = Int32(clamping: batches.filter(\.state.isFinal).reduce(Int64(0)) { $0 + ($1.last - $1.first + 1) })
+        completeCount = Int32(
+            clamping: batches.filter(\.state.isFinal).reduce(Int64(0)) { $0 + ($1.last - $1.first + 1) })
     }
 }

@@ -1,7 +1,7 @@
-// Reads and writes the stored states of share partitions from any broker. A call goes to the broker that coordinates the state,
-// and is repeated until a deadline while there is no such broker or it does not respond.
+// The client for share coordinators, which store share partition state. Each call goes to the state's coordinator, and
+// is retried until a deadline while that is unknown or unresponsive.
 //
-// Owner: a loop.
+// Owner: one event loop.
 
 import Basics
 import Bytes
@@ -15,7 +15,7 @@ import Peers
 import Replicas
 package import WireProtocol
 
-/// How far the work on a share partition is done.
+/// A share partition's progress, without per-record state.
 struct ShareStateSummary: Hashable, Sendable {
     var stateEpoch: Int32
     /// The epoch of the leader that has read the state last.
@@ -35,11 +35,12 @@ package final class ShareStateClient {
     private lazy var deletions = ShareStateSender<DeleteShareGroupStateRequest>(self)
     private lazy var summaries = ShareStateSender<ReadShareGroupStateSummaryRequest>(self)
 
-    init(_ context: LoopContext, _ coordinators: ShareStateCoordinators) {
-        (self.context, self.coordinators) = (context, coordinators)
+    init(_ context: LoopContext, coordinators: ShareStateCoordinators) {
+        self.context = context
+        self.coordinators = coordinators
     }
 
-    /// The topic of the states; nil if there is none.
+    /// The share state topic, if it exists.
     var topic: TopicView? { context.view.topic(CoordinatorTopic.shares.name) }
 
     package func createTopicIfMissing() {
@@ -48,21 +49,22 @@ package final class ShareStateClient {
         CoordinatorTopic.shares.createIfMissing(context) { [weak self] in self?.isCreatingTopic = false }
     }
 
-    /// The broker that coordinates the state of `key`; nil while there is none. The first call makes the topic of the states.
+    /// Returns the coordinator of `key`, if known. Creates the share state topic if necessary.
     fileprivate func coordinator(of key: SharePartitionKey) -> NodeId? {
         createTopicIfMissing()
         return context.peers.coordinator(of: key.description, in: .shares)
     }
 
-    /// Reads the state for a leader in `leaderEpoch`. From then on the state takes nothing from leaders of earlier epochs.
+    /// Reads the state, which fences leaders with earlier epochs.
     func read(
-        _ key: SharePartitionKey, leaderEpoch: Int32, completion: @escaping (Result<ShareState, ShareStateError>) -> Void
+        _ key: SharePartitionKey, leaderEpoch: Int32,
+        completion: @escaping (Result<ShareState, ShareStateError>) -> Void
     ) {
-        let question = ReadShareGroupStateRequest.PartitionData {
+        let operation = ReadShareGroupStateRequest.PartitionData {
             $0.leaderEpoch = leaderEpoch
             $0.keepsCheckpoint = true
         }
-        reads.send(question, of: key) { result in
+        reads.send(operation, of: key) { result in
             completion(
                 result.map {
                     var state = ShareState(
@@ -74,14 +76,14 @@ package final class ShareStateClient {
         }
     }
 
-    /// Stores what a leader has changed. Writes for one partition arrive in order, one after the other. `completion` gets `.none`, or an
-    /// error: `.fencedLeaderEpoch` and `.fencedStateEpoch` say that the caller's window is outdated.
+    /// Stores a leader's changes. A partition's writes are sent one at a time, in order. A fencing error means that the
+    /// caller's state is outdated.
     func write(
-        _ key: SharePartitionKey, _ change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32, checkpoint: ByteSlice,
+        _ key: SharePartitionKey, change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32, checkpoint: ByteSlice,
         truncatingAt end: Int64? = nil,
         completion: @escaping (ErrorCode) -> Void
     ) {
-        let question = WriteShareGroupStateRequest.PartitionData {
+        let operation = WriteShareGroupStateRequest.PartitionData {
             $0.stateEpoch = stateEpoch
             $0.leaderEpoch = leaderEpoch
             $0.checkpoint = checkpoint
@@ -90,26 +92,27 @@ package final class ShareStateClient {
             $0.deliveryCompleteCount = change.completeCount
             $0.stateBatches = change.batches.map { WriteShareGroupStateRequest.StateBatch($0) }
         }
-        writes.send(question, of: key) { completion($0.code) }
+        writes.send(operation, of: key) { completion($0.code) }
     }
 
-    /// Begins the state anew. Without `startOffset` the settings of the group decide where its first leader begins.
+    /// Resets the state. Without `startOffset`, the first leader applies `share.auto.offset.reset`.
     func initialize(
         _ key: SharePartitionKey, stateEpoch: Int32, startOffset: Int64?, completion: @escaping (ErrorCode) -> Void
     ) {
-        let question = InitializeShareGroupStateRequest.PartitionData {
+        let operation = InitializeShareGroupStateRequest.PartitionData {
             $0.stateEpoch = stateEpoch
             $0.startOffset = startOffset ?? -1
         }
-        initializations.send(question, of: key) { completion($0.code) }
+        initializations.send(operation, of: key) { completion($0.code) }
     }
 
-    /// Deletes the state. It is a success if there is none.
+    /// Deleting a missing state succeeds.
     func delete(_ key: SharePartitionKey, completion: @escaping (ErrorCode) -> Void) {
         deletions.send(DeleteShareGroupStateRequest.PartitionData(), of: key) { completion($0.code) }
     }
 
-    func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void) {
+    func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void)
+    {
         // Without the topic there is no state, and a read must not create it.
         guard topic != nil else {
             return context.loop.runNext { completion(.success(ShareStateSummary(stateEpoch: 0, leaderEpoch: 0))) }
@@ -118,30 +121,32 @@ package final class ShareStateClient {
             completion(
                 result.map {
                     ShareStateSummary(
-                        stateEpoch: $0.stateEpoch, leaderEpoch: $0.leaderEpoch, startOffset: $0.startOffset.ifNotNegative,
+                        stateEpoch: $0.stateEpoch, leaderEpoch: $0.leaderEpoch,
+                        startOffset: $0.startOffset.ifNotNegative,
                         completeCount: $0.deliveryCompleteCount.ifNotNegative)
                 })
         }
     }
 }
 
-/// Sends the calls of one kind. Those of one turn of the loop share a request for each broker, or for each group there if the broker has an
-/// older release, or is this one in a cluster: without a network to share, no group need wait for the followers of another. A partition has one
-/// call in flight; the next ones wait for its result.
+/// Batches the calls of one request type. The calls of a loop iteration share one request per broker. They are split by
+/// group for an older broker, and for this broker in a cluster, where batching saves no network traffic and would make
+/// groups wait for each other's replication. Each partition has one call in flight.
 private final class ShareStateSender<Request: ShareStateRequest> {
-    typealias Question = Request.Topic.Partition
+    typealias Operation = Request.Topic.Partition
     typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
 
     private final class Pending {
         let key: SharePartitionKey
-        let question: Question
+        let operation: Operation
         let deadline: Instant
         let completion: (Outcome) -> Void
         var backoff = Backoff(from: .milliseconds(20), to: .seconds(1))
 
-        init(_ key: SharePartitionKey, _ question: Question, deadline: Instant, _ completion: @escaping (Outcome) -> Void) {
+        init(_ key: SharePartitionKey, operation: Operation, deadline: Instant, completion: @escaping (Outcome) -> Void)
+        {
             self.key = key
-            self.question = question
+            self.operation = operation
             self.deadline = deadline
             self.completion = completion
         }
@@ -157,68 +162,78 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    /// Time after which a call fails if no coordinator has decided it.
+    /// Includes retries.
     private static var timeout: Duration { .seconds(15) }
-    /// Calls that may wait. More than one for each partition that this node leads is rare.
-    private static var waitingMax: Int { 100_000 }
-    /// Partitions that one request names.
-    private static var requestMax: Int { 1000 }
+    /// Limits queued calls. More than one per led partition is rare.
+    private static var maxWaiting: Int { 100_000 }
+    private static var maxPartitionsPerRequest: Int { 1000 }
 
     private let context: LoopContext
     private unowned let client: ShareStateClient
     /// The calls of each partition; the first one is in flight.
     private var queues: [SharePartitionKey: [Pending]] = [:]
-    /// The number of calls in `queues`. `0 <= waitingCount <= waitingMax`.
+    /// The number of calls in `queues`. `0 <= waitingCount <= maxWaiting`.
     private var waitingCount = 0
-    /// The calls that leave at the end of this turn of the loop. Each is the first of its queue.
-    private var leaving: [Pending] = []
+    /// The calls to send at the end of this loop iteration, each the head of its queue.
+    private var outgoing: [Pending] = []
 
-    init(_ client: ShareStateClient) { (self.client, context) = (client, client.context) }
+    init(_ client: ShareStateClient) {
+        self.client = client
+        context = client.context
+    }
 
-    /// Asks the coordinator of `key`, which names the partition of `question`. `completion` runs once, after this function has returned.
-    func send(_ question: Question, of key: SharePartitionKey, _ completion: @escaping (Outcome) -> Void) {
-        guard waitingCount < ShareStateSender.waitingMax else {
+    /// Sends a call to the coordinator of `key`. Completes exactly once, and never synchronously.
+    func send(_ operation: Operation, of key: SharePartitionKey, completion: @escaping (Outcome) -> Void) {
+        guard waitingCount < ShareStateSender.maxWaiting else {
             return context.loop.runNext { completion(.failure(ShareStateError(.coordinatorNotAvailable))) }
         }
         waitingCount += 1
-        var question = question
-        question.partition = key.partition
-        let pending = Pending(key, question, deadline: context.loop.now + ShareStateSender.timeout, completion)
+        var operation = operation
+        operation.partition = key.partition
+        let pending = Pending(
+            key, operation: operation, deadline: context.loop.now + ShareStateSender.timeout, completion: completion)
         queues[key, default: []].append(pending)
         if queues[key]?.count == 1 { begin(pending) }
     }
 
     private func begin(_ pending: Pending) {
         assert(queues[pending.key]?.first === pending, "only the first call for a partition is in flight")
-        leaving.append(pending)
-        guard leaving.count == 1 else { return }
-        context.loop.runNext { [weak self] in self?.sendLeaving() }
+        outgoing.append(pending)
+        guard outgoing.count == 1 else { return }
+        context.loop.runNext { [weak self] in self?.sendOutgoing() }
     }
 
-    private func sendLeaving() {
-        let calls = leaving
-        leaving = []
+    private func sendOutgoing() {
+        let calls = outgoing
+        outgoing = []
         var byDestination: [Destination: [Pending]] = [:]
         for pending in calls {
             if let broker = client.coordinator(of: pending.key) {
                 let brokers = context.view.image.brokers
-                let takesAll = brokers[broker]?.knowsQueues ?? false && (broker != context.node.nodeId || brokers.count == 1)
-                byDestination[Destination(broker: broker, groupId: takesAll ? "" : pending.key.groupId), default: []].append(
+                let combinesGroups =
+                    brokers[broker]?.supportsQueues ?? false && (broker != context.node.nodeId || brokers.count == 1)
+                byDestination[
+                    Destination(broker: broker, groupId: combinesGroups ? "" : pending.key.groupId), default: []
+                ].append(
                     pending)
             } else {
-                retry(pending, .coordinatorNotAvailable)
+                retry(pending, code: .coordinatorNotAvailable)
             }
         }
         for (destination, calls) in byDestination.sorted(by: { $0.key < $1.key }) {
-            for start in stride(from: 0, to: calls.count, by: ShareStateSender.requestMax) {
-                send(Array(calls[start..<min(start + ShareStateSender.requestMax, calls.count)]), to: destination)
+            for start in stride(from: 0, to: calls.count, by: ShareStateSender.maxPartitionsPerRequest) {
+                send(
+                    Array(calls[start..<min(start + ShareStateSender.maxPartitionsPerRequest, calls.count)]),
+                    to: destination)
             }
         }
     }
 
     private func send(_ calls: [Pending], to destination: Destination) {
-        let request = Request(calls.map { ($0.key, $0.question) })
-        context.peers.ask(destination.broker, request, .shares, timeout: .seconds(10), here: client.coordinators.ask) {
+        let request = Request(calls.map { ($0.key, $0.operation) })
+        context.peers.send(
+            destination.broker, request: request, lane: .shares, timeout: .seconds(10), here: client.coordinators.handle
+        ) {
             [weak self] in
             self?.handle($0.map(request.results) ?? [:], to: calls)
         }
@@ -229,21 +244,26 @@ private final class ShareStateSender<Request: ShareStateRequest> {
             let result = results[pending.key]
             switch result?.errorCode ?? .coordinatorNotAvailable {
             case .coordinatorNotAvailable, .coordinatorLoadInProgress, .notCoordinator:
-                retry(pending, result?.errorCode ?? .coordinatorNotAvailable)
-            case let code: finish(pending, result.flatMap { code.isError ? nil : .success($0) } ?? .failure(ShareStateError(code)))
+                retry(pending, code: result?.errorCode ?? .coordinatorNotAvailable)
+            case let code:
+                finish(
+                    pending,
+                    result: result.flatMap { code.isError ? nil : .success($0) } ?? .failure(ShareStateError(code)))
             }
         }
     }
 
     /// Tries again after a delay, or gives up at the deadline.
-    private func retry(_ pending: Pending, _ code: ErrorCode) {
+    private func retry(_ pending: Pending, code: ErrorCode) {
         let loop = context.loop
         let delay = pending.backoff.next()
-        guard loop.now + delay < pending.deadline else { return finish(pending, .failure(ShareStateError(code))) }
+        guard loop.now + delay < pending.deadline else {
+            return finish(pending, result: .failure(ShareStateError(code)))
+        }
         _ = loop.schedule(at: loop.now + delay) { [weak self] in self?.begin(pending) }
     }
 
-    private func finish(_ pending: Pending, _ result: Outcome) {
+    private func finish(_ pending: Pending, result: Outcome) {
         let key = pending.key
         waitingCount -= 1
         var queue = queues[key] ?? []
@@ -261,18 +281,22 @@ extension Result where Failure == ShareStateError {
 }
 
 extension ShareStateRequest {
-    /// Asks for several partitions, each named once. Only brokers that know queues understand a request for several groups.
-    fileprivate init(_ questions: [(key: SharePartitionKey, question: Topic.Partition)]) {
+    /// Builds a request for distinct partitions. Only Martlet brokers with queue support accept several groups in one
+    /// request.
+    fileprivate init(_ operations: [(key: SharePartitionKey, question: Topic.Partition)]) {
         self.init()
-        let sorted = questions.count == 1 ? questions : questions.sorted { $0.key < $1.key }
+        let sorted = operations.count == 1 ? operations : operations.sorted { $0.key < $1.key }
         let hasOneGroup = sorted[0].key.groupId == sorted[sorted.count - 1].key.groupId
         if hasOneGroup { groupId = sorted[0].key.groupId }
         var topics: [Topic] = []
         for index in 0..<sorted.count {
             let key = sorted[index].key
-            if index == 0 || key.topicId != sorted[index - 1].key.topicId || key.groupId != sorted[index - 1].key.groupId {
+            if index == 0 || key.topicId != sorted[index - 1].key.topicId
+                || key.groupId != sorted[index - 1].key.groupId
+            {
                 var topic = Topic()
-                (topic.groupId, topic.topicId) = (hasOneGroup ? "" : key.groupId, key.topicId)
+                topic.groupId = hasOneGroup ? "" : key.groupId
+                topic.topicId = key.topicId
                 topics.append(topic)
             }
             topics[topics.count - 1].partitions.append(sorted[index].question)
@@ -285,7 +309,9 @@ extension ShareStateRequest {
         var found: [SharePartitionKey: Response.Topic.Partition] = [:]
         for (index, topic) in response.results.enumerated() {
             for result in topic.partitions {
-                found[SharePartitionKey(groupId: group(at: index), topicId: topic.topicId, partition: result.partition)] = result
+                found[
+                    SharePartitionKey(groupId: group(at: index), topicId: topic.topicId, partition: result.partition)] =
+                    result
             }
         }
         return found

@@ -1,8 +1,8 @@
-// The share coordinator of one partition of `__share_group_state`: the states of the share partitions that belong to it. The
-// files beside this one decide the calls.
+// The state machine for one partition of `__share_group_state`, which holds the states of the share partitions that
+// hash to it.
 //
-// A state is written whole at first and after many updates. Then nothing before that snapshot is needed, and the log loses what
-// no state needs.
+// Each state is stored as a snapshot followed by updates. The log is pruned below the oldest snapshot that is still
+// current.
 
 package import Basics
 package import Coordination
@@ -19,39 +19,39 @@ package enum ShareStateReply: Sendable, Equatable {
     case refused(ErrorCode, reason: String)
 }
 
-/// What the node has to do for a coordinator.
+/// I/O that the driver must perform.
 package enum ShareStateEffect: Hashable, Sendable {
     /// No state needs the records of the log below this offset.
     case prune(below: Offset)
 }
 
 package struct ShareStateCoordinator: CoordinatorCore {
-    /// The most states of one partition.
-    static let statesMax = 1_000_000
-    /// Snapshots that one turn writes because of their age.
-    private static let turnMax = 500
+    /// Per coordinator partition.
+    static let maxStates = 1_000_000
+    /// Limits the periodic snapshots per tick.
+    private static let maxSnapshotsPerTick = 500
 
     package private(set) var states: [SharePartitionKey: StoredShareState] = [:]
     package var settings: ShareStateSettings
     /// The number of states for each topic.
     private var topics: [Uuid: Int] = [:]
-    /// The end offset of the last metadata image whose deleted topics have no states; nil if there is none.
+    /// The end offset of the last metadata image that was checked for deleted topics.
     var imageEnd: Offset?
     private var offsets = SnapshotOffsets()
     private var lastPruned = Offset.zero
     private var effects: [ShareStateEffect] = []
-    /// Whether a call has written since the last look for old snapshots.
+    /// Whether a request has written since the last scan for old snapshots.
     private var hasNewRecords = false
     private var nextPrune: Instant?
     private var nextSnapshots: Instant?
-    /// States whose snapshots are old, and not yet written anew.
+    /// States that are due for a new snapshot.
     private var outdated: [SharePartitionKey] = []
 
     package init(_ settings: ShareStateSettings) { self.settings = settings }
 
     // MARK: Records
 
-    package mutating func replay(_ record: ShareStateRecord, _ moment: Moment) {
+    package mutating func replay(_ record: ShareStateRecord, moment: Moment) {
         switch record {
         case .snapshot(let key, nil):
             guard states.removeValue(forKey: key) != nil else { return }
@@ -60,7 +60,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
         case .snapshot(let key, let value?):
             if states[key] == nil { topics[key.topicId, default: 0] += 1 }
             states[key] = StoredShareState(value)
-        // An update before the first snapshot is outdated: the log has lost an older snapshot, or the state was deleted.
+        // An update without a snapshot is obsolete: its snapshot was pruned, or the state was deleted.
         case .update(let key, let value): states[key]?.apply(value)
         case .other: break
         }
@@ -70,8 +70,8 @@ package struct ShareStateCoordinator: CoordinatorCore {
         if case .snapshot(let key, let value) = record { offsets.load(key, at: offset, isTombstone: value == nil) }
     }
 
-    mutating func emit(_ record: ShareStateRecord, _ result: inout ShareStateResult, _ moment: Moment) {
-        replay(record, moment)
+    mutating func emit(_ record: ShareStateRecord, result: inout ShareStateResult, moment: Moment) {
+        replay(record, moment: moment)
         if case .snapshot(let key, let value) = record { offsets.add(key, isTombstone: value == nil) }
         result.records.append(record)
         result.endPart()
@@ -84,7 +84,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
         offsets.committed(number, at: offset) { states[$0] != nil }
     }
 
-    /// No call waits for another one.
+    /// No request is ever parked here.
     package mutating func cancelReply(_ request: RequestNumber) {}
 
     package mutating func takeEffects() -> [ShareStateEffect] {
@@ -98,7 +98,8 @@ package struct ShareStateCoordinator: CoordinatorCore {
     package mutating func loaded(_ moment: Moment) -> ShareStateResult {
         nextPrune = moment.now + settings.pruneInterval
         nextSnapshots = moment.now + settings.snapshotInterval
-        (hasNewRecords, imageEnd) = (true, nil)
+        hasNewRecords = true
+        imageEnd = nil
         return ShareStateResult()
     }
 
@@ -106,7 +107,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
 
     package mutating func tick(_ moment: Moment) -> ShareStateResult {
         var result = ShareStateResult()
-        if let due = nextSnapshots, due <= moment.now { writeOldSnapshots(&result, moment) }
+        if let due = nextSnapshots, due <= moment.now { writeOldSnapshots(&result, moment: moment) }
         if let due = nextPrune, due <= moment.now {
             nextPrune = moment.now + settings.pruneInterval
             if let offset = offsets.oldestNeeded, offset > lastPruned {
@@ -117,20 +118,21 @@ package struct ShareStateCoordinator: CoordinatorCore {
         return result
     }
 
-    /// States that nobody changes keep the log from being pruned. Nothing is written while the whole partition is quiet.
-    private mutating func writeOldSnapshots(_ result: inout ShareStateResult, _ moment: Moment) {
+    /// Rewrites the snapshots of idle states, which would otherwise prevent pruning. Writes nothing if the whole
+    /// partition is idle.
+    private mutating func writeOldSnapshots(_ result: inout ShareStateResult, moment: Moment) {
         if outdated.isEmpty, hasNewRecords {
             let limit = moment.wallClock.milliseconds - settings.snapshotInterval.wholeMilliseconds
             outdated = states.filter { $0.value.snapshotMs <= limit }.keys.sorted(by: >)
             hasNewRecords = false
         }
         let wasQuiet = !hasNewRecords
-        for key in outdated.suffix(ShareStateCoordinator.turnMax).reversed() {
+        for key in outdated.suffix(ShareStateCoordinator.maxSnapshotsPerTick).reversed() {
             guard let stored = states[key] else { continue }
-            emit(.snapshot(key, stored.nextSnapshot(at: moment.wallClock)), &result, moment)
+            emit(.snapshot(key, stored.nextSnapshot(at: moment.wallClock)), result: &result, moment: moment)
         }
         if wasQuiet { hasNewRecords = false }
-        outdated.removeLast(min(outdated.count, ShareStateCoordinator.turnMax))
+        outdated.removeLast(min(outdated.count, ShareStateCoordinator.maxSnapshotsPerTick))
         nextSnapshots = moment.now + (outdated.isEmpty ? settings.snapshotInterval : .milliseconds(10))
     }
 
@@ -141,7 +143,9 @@ package struct ShareStateCoordinator: CoordinatorCore {
         var result = ShareStateResult()
         let gone = Set(topics.keys.filter(isGone))
         guard !gone.isEmpty else { return result }
-        for key in states.keys.filter({ gone.contains($0.topicId) }).sorted() { emit(.snapshot(key, nil), &result, moment) }
+        for key in states.keys.filter({ gone.contains($0.topicId) }).sorted() {
+            emit(.snapshot(key, nil), result: &result, moment: moment)
+        }
         return result
     }
 }

@@ -1,5 +1,4 @@
-// The coordinators of the states of share partitions on this node: their configuration, and the way of a request to them. Each decides
-// its part of it.
+// Runs this node's share coordinators. Splits each share state request by partition, and assembles the response.
 
 import Basics
 import Bytes
@@ -24,13 +23,15 @@ package final class ShareStateCoordinators {
 
     init(_ context: LoopContext, among drivers: PerLoop<CoordinatorDriver<ShareStateCoordinator>>) {
         self.context = context
-        driver = CoordinatorDriver(.shares(context.node.configuration), context, among: drivers)
+        driver = CoordinatorDriver(.shares(context.node.configuration), context: context, among: drivers)
         driver.perform = { [unowned self] effect, term in
-            if case .prune(let offset) = effect, let replica = driver.replica(term) { prune(replica.log, below: offset) }
+            if case .prune(let offset) = effect, let replica = driver.replica(term) {
+                prune(replica.log, below: offset)
+            }
         }
     }
 
-    /// The states that each coordinator of this loop has.
+    /// The states of each coordinator on this loop.
     package var states: [[SharePartitionKey: StoredShareState]] { driver.cores.map(\.states) }
 
     package var activePartitions: [Int32] { driver.activePartitions }
@@ -43,51 +44,60 @@ package final class ShareStateCoordinators {
                 try log.sync()
                 log.advanceStart(to: offset)
             } catch {
-                logger.warning("coordinator", "cannot sync the log of share states to prune it", [("reason", "\(error)")])
+                logger.warning(
+                    "coordinator", message: "cannot sync the log of share states to prune it",
+                    fields: [("reason", "\(error)")])
             }
         }
     }
 
-    /// Asks the coordinators of this node. Other coordinators' partitions get NOT_COORDINATOR.
-    package func ask<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
+    /// Partitions that this node does not coordinate get NOT_COORDINATOR.
+    package func handle<Request: ShareStateRequest>(
+        _ request: Request, completion: @escaping (Request.Response) -> Void
+    ) {
         let count = request.topics.reduce(0) { $0 + $1.partitions.count }
-        // No key paths: in generic code each use of one makes it anew.
+        // Avoid key paths, which generic code instantiates on every use.
         let hasGroups = !request.groupId.isEmpty || !request.topics.contains(where: { $0.groupId.isEmpty })
         guard hasGroups, count > 0, !request.topics.contains(where: { $0.partitions.isEmpty }) else {
             return completion(Request.Response())
         }
         var replies = request.topics.map { [ShareStateReply](repeating: .done, count: $0.partitions.count) }
         var remaining = count
-        // By indexes, here and for the response: generic iterators look their types up in each step.
+        // Iterate by index, here and for the response, because generic iterators look up type metadata in each step.
         let topics = request.topics
         for first in 0..<topics.count {
-            let (groupId, topicId, questions) = (request.group(at: first), topics[first].topicId, topics[first].partitions)
-            for second in 0..<questions.count {
-                let question = questions[second]
-                let key = SharePartitionKey(groupId: groupId, topicId: topicId, partition: question.partition)
-                ask(question, about: key) {
+            let groupId = request.group(at: first)
+            let topicId = topics[first].topicId
+            let operations = topics[first].partitions
+            for second in 0..<operations.count {
+                let operation = operations[second]
+                let key = SharePartitionKey(groupId: groupId, topicId: topicId, partition: operation.partition)
+                submit(operation, about: key) {
                     replies[first][second] = $0
                     remaining -= 1
-                    if remaining == 0 { completion(Request.Response(request.topics, replies)) }
+                    if remaining == 0 { completion(Request.Response(request.topics, replies: replies)) }
                 }
             }
         }
     }
 
-    private func ask(
-        _ question: some ShareStateQuestion, about key: SharePartitionKey, then completion: @escaping (ShareStateReply) -> Void
+    private func submit(
+        _ operation: some ShareStateOperation, about key: SharePartitionKey,
+        completion: @escaping (ShareStateReply) -> Void
     ) {
         guard key.partition >= 0 else {
             return completion(.refused(.invalidRequest, reason: "The number of a partition is never negative."))
         }
         let exists = context.view.topic(key.topicId)?.image.partitions[key.partition] != nil
-        let asked = Question<ShareStateCoordinator>({ question.ask(&$0, key, topicExists: exists, $1, $2) }) { outcome in
+        let submitted = CoordinatorOperation<ShareStateCoordinator>({
+            operation.apply(&$0, key: key, topicExists: exists, token: $1, moment: $2)
+        }) { outcome in
             switch outcome {
             case .success(let reply): completion(reply)
             case .failure(let error): completion(.refused(error.code, reason: error.code.message))
             }
         }
-        driver.ask(key.description, asked)
+        driver.submit(key.description, operation: submitted)
     }
 }
 
@@ -95,39 +105,43 @@ extension CoordinatorKind<ShareStateCoordinator> {
     fileprivate static func shares(_ node: NodeConfiguration) -> CoordinatorKind {
         var settings = ShareStateSettings()
         settings.updatesPerSnapshot = node.int("share.coordinator.snapshot.update.records.per.snapshot")
-        settings.snapshotInterval = .milliseconds(Int64(node.int("share.coordinator.cold.partition.snapshot.interval.ms")))
+        settings.snapshotInterval = .milliseconds(
+            Int64(node.int("share.coordinator.cold.partition.snapshot.interval.ms")))
         settings.pruneInterval = .milliseconds(Int64(node.int("share.coordinator.state.topic.prune.interval.ms")))
         let fixed = settings
         let current = { @Sendable (view: ClusterView) in
             var settings = fixed
             let topic = view.topic(CoordinatorTopic.shares.name)
-            settings.recordBytesMax = topic?.configuration.messageBytesMax ?? settings.recordBytesMax
+            settings.maxRecordBytes = topic?.configuration.maxMessageBytes ?? settings.maxRecordBytes
             return settings
         }
         return CoordinatorKind(
             topic: .shares,
-            compression: CompressionType(rawValue: node.int("share.coordinator.state.topic.compression.codec")) ?? .none,
-            batchBytesMax: { current($0).recordBytesMax },
+            compression: CompressionType(rawValue: node.int("share.coordinator.state.topic.compression.codec"))
+                ?? .none,
+            maxBatchBytes: { current($0).maxRecordBytes },
             commitTimeout: .milliseconds(Int64(node.int("share.coordinator.write.timeout.ms"))),
             makeCore: { ShareStateCoordinator(current($0)) },
             updateView: { core, view, moment in
                 core.settings = current(view)
                 defer { core.imageEnd = view.endOffset }
-                guard core.imageEnd != view.changes.since || !view.changes.deleted.isEmpty else { return ShareStateResult() }
+                guard core.imageEnd != view.changes.since || !view.changes.deleted.isEmpty else {
+                    return ShareStateResult()
+                }
                 return core.removeTopics(moment) { view.topic($0) == nil }
             })
     }
 }
 
 extension ShareStateResponse {
-    fileprivate init(_ topics: [some ShareStateTopic], _ replies: [[ShareStateReply]]) {
+    fileprivate init(_ topics: [some ShareStateTopic], replies: [[ShareStateReply]]) {
         self.init()
         for first in 0..<topics.count {
-            let questions = topics[first].partitions
+            let operations = topics[first].partitions
             var result = Topic()
             result.topicId = topics[first].topicId
-            for second in 0..<questions.count {
-                result.partitions.append(Topic.Partition(questions[second].partition, replies[first][second]))
+            for second in 0..<operations.count {
+                result.partitions.append(Topic.Partition(operations[second].partition, reply: replies[first][second]))
             }
             results.append(result)
         }
@@ -138,29 +152,39 @@ extension ShareStatePartitionResult {
     /// Most calls return nothing.
     package mutating func fill(_ reply: ShareStateReply) {}
 
-    fileprivate init(_ partition: Int32, _ reply: ShareStateReply) {
+    fileprivate init(_ partition: Int32, reply: ShareStateReply) {
         self.init()
         self.partition = partition
-        if case .refused(let code, let reason) = reply { (errorCode, errorMessage) = (code, reason) } else { fill(reply) }
+        if case .refused(let code, let reason) = reply {
+            errorCode = code
+            errorMessage = reason
+        } else {
+            fill(reply)
+        }
     }
 }
 
-// MARK: What each request asks of a coordinator
+// MARK: Per-partition operations
 
-extension InitializeShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+extension InitializeShareGroupStateRequest.PartitionData: ShareStateOperation {
+    package func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
     ) -> ShareStateResult {
         core.initialize(
-            key, stateEpoch: stateEpoch, startOffset: startOffset.ifNotNegative, topicExists: topicExists, token, moment)
+            key, stateEpoch: stateEpoch, startOffset: startOffset.ifNotNegative, topicExists: topicExists, token: token,
+            moment: moment)
     }
 }
 
-extension ReadShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+extension ReadShareGroupStateRequest.PartitionData: ShareStateOperation {
+    package func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
     ) -> ShareStateResult {
-        core.read(key, leaderEpoch: leaderEpoch, keepsCheckpoint: keepsCheckpoint, topicExists: topicExists, token, moment)
+        core.read(
+            key, leaderEpoch: leaderEpoch, keepsCheckpoint: keepsCheckpoint, topicExists: topicExists, token: token,
+            moment: moment)
     }
 }
 
@@ -174,37 +198,42 @@ extension ReadShareGroupStateResponse.PartitionResult: ShareStatePartitionResult
     }
 }
 
-extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+extension WriteShareGroupStateRequest.PartitionData: ShareStateOperation {
+    package func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
     ) -> ShareStateResult {
         let batches = stateBatches.compactMap { ShareStateBatch($0) }
         guard batches.count == stateBatches.count else {
             let reason = "A range of records has wrong offsets or a state that is not stored."
-            return .answering(token, .refused(.invalidRequest, reason: reason))
+            return .responding(token, reply: .refused(.invalidRequest, reason: reason))
         }
-        guard checkpoint.count <= ShareCheckpoint.bytesMax else {
-            return .answering(token, .refused(.invalidRequest, reason: "A checkpoint may have \(ShareCheckpoint.bytesMax) bytes."))
+        guard checkpoint.count <= ShareCheckpoint.maxBytes else {
+            return .responding(
+                token,
+                reply: .refused(.invalidRequest, reason: "A checkpoint may have \(ShareCheckpoint.maxBytes) bytes."))
         }
         var change = ShareStateChange(
             stateEpoch: stateEpoch, leaderEpoch: leaderEpoch, startOffset: startOffset.ifNotNegative,
             completeCount: deliveryCompleteCount.ifNotNegative, batches: batches)
         change.checkpoint = checkpoint
         change.truncationOffset = truncationOffset.ifNotNegative
-        return core.write(change, key, topicExists: topicExists, token, moment)
+        return core.write(change, key: key, topicExists: topicExists, token: token, moment: moment)
     }
 }
 
-extension DeleteShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
-    ) -> ShareStateResult { core.delete(key, topicExists: topicExists, token, moment) }
+extension DeleteShareGroupStateRequest.PartitionData: ShareStateOperation {
+    package func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
+    ) -> ShareStateResult { core.delete(key, topicExists: topicExists, token: token, moment: moment) }
 }
 
-extension ReadShareGroupStateSummaryRequest.PartitionData: ShareStateQuestion {
-    package func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
-    ) -> ShareStateResult { core.summarize(key, topicExists: topicExists, token) }
+extension ReadShareGroupStateSummaryRequest.PartitionData: ShareStateOperation {
+    package func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
+    ) -> ShareStateResult { core.summarize(key, topicExists: topicExists, token: token) }
 }
 
 extension ReadShareGroupStateSummaryResponse.PartitionResult: ShareStatePartitionResult {

@@ -1,9 +1,9 @@
-// Why the coordinator of a share partition's state refused a call, or could not be asked.
+// A share coordinator rejected a call or was unreachable.
 
 package import WireProtocol
 
 package struct ShareStateError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// `fencedLeaderEpoch` and `fencedStateEpoch` say that the caller's window is outdated.
+    /// A fencing error means that the caller's state is outdated.
     package var code: ErrorCode
 
     package init(_ code: ErrorCode) { self.code = code }

@@ -1,36 +1,37 @@
-// How changes of the records of a share partition join what is stored: where two ranges overlap, more deliveries win, then the
-// later state, then the newer write. So a late write takes nothing back.
+// Merges updates into a share partition's stored ranges. Where ranges overlap, the higher delivery count wins, then the
+// later delivery state, then the newer write. A delayed write therefore undoes nothing.
 
 package enum ShareStateMerge {
-    /// With more ranges, neighbours that are done are one range, however they came to their end: so a state has at most one range more
-    /// than twice its unfinished records.
-    static let exactMax = 100
+    /// Above this many ranges, adjacent complete ranges are merged regardless of outcome. A state then has at most 2n +
+    /// 1 ranges for n incomplete records.
+    static let maxExact = 100
 
-    /// Returns `stored` with `changes`, without what lies below `start`. The result is in order, without overlap, and ranges
-    /// alike are joined.
+    /// Applies `changes` to `stored`, and drops offsets below `start`. The result is ascending and disjoint, with equal
+    /// neighbors merged.
     package static func merged(
-        _ stored: [ShareStateBatch], _ changes: [ShareStateBatch], from start: Int64?
+        _ stored: [ShareStateBatch], changes: [ShareStateBatch], from start: Int64?
     ) -> [ShareStateBatch] {
-        let merged = union(clipped(stored, from: start), clipped(inOrder(changes[...]), from: start))
-        return merged.count > exactMax ? condensed(merged) : merged
+        let merged = union(clipped(stored, from: start), changes: clipped(inOrder(changes[...]), from: start))
+        return merged.count > maxExact ? condensed(merged) : merged
     }
 
-    /// Returns what all `changes`, one after the other, amount to.
+    /// Reduces a sequence of changes to ascending, disjoint ranges.
     private static func inOrder(_ changes: ArraySlice<ShareStateBatch>) -> [ShareStateBatch] {
         guard zip(changes, changes.dropFirst()).contains(where: { $0.last >= $1.first }) else { return Array(changes) }
         let middle = changes.startIndex + changes.count / 2
-        return union(inOrder(changes[..<middle]), inOrder(changes[middle...]))
+        return union(inOrder(changes[..<middle]), changes: inOrder(changes[middle...]))
     }
 
     private static func condensed(_ batches: [ShareStateBatch]) -> [ShareStateBatch] {
         var condensed: [ShareStateBatch] = []
         for batch in batches {
-            guard var last = condensed.last, last.state.isFinal, batch.state.isFinal, last.last + 1 == batch.first else {
+            guard var last = condensed.last, last.state.isFinal, batch.state.isFinal, last.last + 1 == batch.first
+            else {
                 condensed.append(batch)
                 continue
             }
             last.last = batch.last
-            // Of two states the one with more deliveries wins, so that none of these records comes back.
+            // Keep the highest delivery count, so that no delayed write can revive these records.
             last.deliveryCount = max(last.deliveryCount, batch.deliveryCount)
             condensed[condensed.count - 1] = last
         }
@@ -47,9 +48,10 @@ package enum ShareStateMerge {
         }
     }
 
-    /// Both are in order, without overlap.
-    private static func union(_ stored: [ShareStateBatch], _ changes: [ShareStateBatch]) -> [ShareStateBatch] {
-        var (left, right) = (RemainingBatches(stored), RemainingBatches(changes))
+    /// Both inputs must be ascending and disjoint.
+    private static func union(_ stored: [ShareStateBatch], changes: [ShareStateBatch]) -> [ShareStateBatch] {
+        var left = RemainingBatches(stored)
+        var right = RemainingBatches(changes)
         var merged: [ShareStateBatch] = []
         merged.reserveCapacity(stored.count + changes.count)
         while let old = left.first, let new = right.first {
@@ -59,7 +61,8 @@ package enum ShareStateMerge {
                 append(right.take(upTo: min(new.last, old.first - 1)), to: &merged)
             } else {
                 let end = min(old.last, new.last)
-                let (oldPart, newPart) = (left.take(upTo: end), right.take(upTo: end))
+                let oldPart = left.take(upTo: end)
+                let newPart = right.take(upTo: end)
                 append(oldPart.outranks(newPart) ? oldPart : newPart, to: &merged)
             }
         }
@@ -70,7 +73,7 @@ package enum ShareStateMerge {
     }
 
     private static func append(_ batch: ShareStateBatch, to merged: inout [ShareStateBatch]) {
-        if let last = merged.last, last.last + 1 == batch.first, last.isLike(batch) {
+        if let last = merged.last, last.last + 1 == batch.first, last.hasSameState(batch) {
             merged[merged.count - 1].last = batch.last
         } else {
             merged.append(batch)
@@ -78,7 +81,7 @@ package enum ShareStateMerge {
     }
 }
 
-/// Batches from which the first offsets are taken, range by range.
+/// A cursor that consumes ranges from the front.
 private struct RemainingBatches {
     private let batches: [ShareStateBatch]
     private var index = 0

@@ -1,4 +1,4 @@
-// The records of `__share_group_state`, in Kafka's format: the whole state of a share partition, or what changed since.
+// The records of `__share_group_state`, in Kafka's format: snapshots and incremental updates.
 
 import Basics
 package import Bytes
@@ -19,7 +19,8 @@ package enum ShareStateRecord: CoordinatorRecord, Equatable {
             let key = try ShareSnapshotKey(decodingKey: key)
             var snapshot: ShareSnapshotValue?
             if let value { snapshot = try ShareSnapshotValue(decodingValue: value) }
-            self = .snapshot(SharePartitionKey(groupId: key.groupId, topicId: key.topicId, partition: key.partition), snapshot)
+            self = .snapshot(
+                SharePartitionKey(groupId: key.groupId, topicId: key.topicId, partition: key.partition), snapshot)
         case ShareUpdateKey.recordType:
             guard let value else { fallthrough }
             let key = try ShareUpdateKey(decodingKey: key)
@@ -53,7 +54,7 @@ package enum ShareStateRecord: CoordinatorRecord, Equatable {
 
 // MARK: Batches
 
-/// A range of records as messages and records have it.
+/// The fields that all generated state batch types have in common.
 package protocol ShareStateFields {
     init()
     var firstOffset: Int64 { get set }
@@ -82,7 +83,7 @@ extension ShareStateFields {
 }
 
 extension ShareStateBatch {
-    /// Nil if the fields make no sense, or name a state that is never stored.
+    /// Returns nil for invalid fields, or a state that is never stored.
     package init?(_ fields: some ShareStateFields) {
         guard fields.firstOffset >= 0, fields.firstOffset <= fields.lastOffset, fields.lastOffset < .max,
             let state = ShareRecordState(rawValue: fields.deliveryState), state != .acquired, fields.deliveryCount >= 0

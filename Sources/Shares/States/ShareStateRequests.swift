@@ -1,5 +1,5 @@
-// The form that all requests for the states of share partitions have: partitions by topic, and a result for each. Those who ask and the
-// coordinators use the same types.
+// Protocols for the common shape of the five share state requests (partitions by topic, with one result each), so that
+// the client and the coordinator can handle them generically.
 
 package import Basics
 package import Coordination
@@ -13,20 +13,22 @@ package protocol ShareStateRequest: RequestMessage where Response: ShareStateRes
 }
 
 package protocol ShareStateTopic: Sendable {
-    associatedtype Partition: ShareStateQuestion
+    associatedtype Partition: ShareStateOperation
     init()
-    /// Empty unless the request is for several groups. Then it has no id of its own, and brokers that do not know this form do nothing.
+    /// Set only in a multi-group request. Its top-level group ID is then empty, so brokers without this extension
+    /// ignore it.
     var groupId: String { get set }
     var topicId: Uuid { get set }
     var partitions: [Partition] { get set }
 }
 
-/// What a request asks of one partition.
-package protocol ShareStateQuestion: Sendable {
+/// One partition's part of a request.
+package protocol ShareStateOperation: Sendable {
     var partition: Int32 { get set }
-    /// Calls the function of the core that decides this question.
-    func ask(
-        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    /// Runs the operation on the coordinator.
+    func apply(
+        _ core: inout ShareStateCoordinator, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
+        moment: Moment
     ) -> ShareStateResult
 }
 

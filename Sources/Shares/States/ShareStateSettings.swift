@@ -1,20 +1,20 @@
-// The limits of share states in the node's configuration.
+// The share coordinator's settings and the limits derived from them.
 
 package struct ShareStateSettings: Hashable, Sendable {
     /// Updates after which the next write is a snapshot.
     package var updatesPerSnapshot = 500
-    /// A state without a snapshot for so long gets one, so that the log can lose what lies before it.
+    /// A state gets a new snapshot after this time, so that the log can be pruned.
     package var snapshotInterval: Duration = .seconds(300)
     package var pruneInterval: Duration = .seconds(300)
-    /// The most bytes of one batch in the log.
-    package var recordBytesMax = 1_048_588
+    /// The size limit of a batch in the share state topic.
+    package var maxRecordBytes = 1_048_588
 
     package init() {}
 
-    /// Ranges that a snapshot has room for.
-    var batchesMax: Int { max(1, (recordBytesMax - 1024) / 32) }
+    /// The number of ranges that fit into a snapshot.
+    var maxBatches: Int { max(1, (maxRecordBytes - 1024) / 32) }
 
-    /// Unfinished records of a partition for whose states a record has room, whatever becomes of each: between two of them there can be a
-    /// range of finished ones. A leader may be one write ahead of the state.
-    package var unfinishedMax: Int { max(1, batchesMax / 2 - 1) }
+    /// The number of incomplete records that always fit, even if complete ranges separate them all. A leader may be one
+    /// write ahead of the stored state.
+    package var maxUnfinished: Int { max(1, maxBatches / 2 - 1) }
 }

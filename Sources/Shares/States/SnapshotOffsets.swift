@@ -1,5 +1,5 @@
-// Which records of the log the states still need: those from the oldest snapshot on. Everything here errs on the side of an older
-// offset.
+// Tracks the log offset of each share state's latest snapshot, to find how far the log can be pruned. Estimates are
+// always too low rather than too high.
 
 import Basics
 
@@ -15,7 +15,7 @@ struct SnapshotOffsets {
 
     /// The offset of the last committed snapshot, or one before it.
     private var offsets: [SharePartitionKey: Offset] = [:]
-    /// Keys of the present decision.
+    /// Snapshots from the current operation, not yet assigned to a batch.
     private var decided: [(key: SharePartitionKey, isTombstone: Bool)] = []
     private var uncommitted: [Written] = []
     private var lastRecorded: UInt64 = 0

@@ -1,4 +1,4 @@
-// The state of a share partition at its coordinator: the part that leaders see, and what the coordinator needs for its records.
+// A share partition's state at its coordinator, with the epochs and snapshot bookkeeping.
 
 import Basics
 package import Bytes
@@ -7,8 +7,8 @@ import WireProtocol
 package struct StoredShareState: Equatable, Sendable {
     /// The state without the ranges in `recent`.
     private var merged: ShareState
-    /// The ranges of the last updates of a large state, oldest first. They are merged when there are many, or when somebody reads the state,
-    /// so that an update costs the same whatever the state has.
+    /// Recent updates of a large state, oldest first. They are merged lazily, so that an update's cost does not depend
+    /// on the state's size.
     private var recent: [ShareStateBatch] = []
     /// The highest epoch of a leader that has read the state. Earlier leaders are refused.
     package internal(set) var leaderEpoch: Int32
@@ -20,18 +20,19 @@ package struct StoredShareState: Equatable, Sendable {
     var createdMs: Int64
     var snapshotMs: Int64
 
-    /// A state that begins anew.
+    /// Creates a newly initialized state.
     init(_ state: ShareState, leaderEpoch: Int32, snapshotEpoch: Int32, at time: Timestamp) {
         merged = state
         self.leaderEpoch = leaderEpoch
         self.snapshotEpoch = snapshotEpoch
-        (createdMs, snapshotMs) = (time.milliseconds, time.milliseconds)
+        createdMs = time.milliseconds
+        snapshotMs = time.milliseconds
     }
 
     package var state: ShareState {
         var state = merged
         if !recent.isEmpty || merged.batches.first?.first ?? .max < startOffset ?? 0 {
-            state.batches = ShareStateMerge.merged(merged.batches, recent, from: startOffset)
+            state.batches = ShareStateMerge.merged(merged.batches, changes: recent, from: startOffset)
         }
         return state
     }
@@ -40,10 +41,11 @@ package struct StoredShareState: Equatable, Sendable {
     var startOffset: Int64? { merged.startOffset }
     var completeCount: Int32? { merged.completeCount }
     var checkpoint: ByteSlice { merged.checkpoint }
-    /// The state has no more ranges than this.
-    var batchCountMax: Int { merged.batches.count + 2 * recent.count }
+    /// An upper bound on the number of ranges.
+    var maxBatchCount: Int { merged.batches.count + 2 * recent.count }
 
-    /// Whether the next write is a snapshot. A large state has fewer, since each costs as much as an update for each of its ranges.
+    /// Whether the next write should be a snapshot. Large states get them less often, because the cost grows with the
+    /// number of ranges.
     func needsSnapshot(after count: Int) -> Bool {
         updateCount >= count && (merged.batches.count <= 500 || updateCount >= merged.batches.count)
     }
@@ -54,7 +56,8 @@ package struct StoredShareState: Equatable, Sendable {
         merged = ShareState(
             stateEpoch: value.stateEpoch, startOffset: value.startOffset.ifNotNegative,
             completeCount: value.deliveryCompleteCount.ifNotNegative,
-            batches: ShareStateMerge.merged([], value.stateBatches.compactMap { ShareStateBatch($0) }, from: nil))
+            batches: ShareStateMerge.merged(
+                [], changes: value.stateBatches.compactMap { ShareStateBatch($0) }, from: nil))
         merged.checkpoint = ByteSlice(value.checkpoint.array)
         leaderEpoch = value.leaderEpoch
         snapshotEpoch = value.snapshotEpoch
@@ -66,8 +69,9 @@ package struct StoredShareState: Equatable, Sendable {
         if let start = update.startOffset.ifNotNegative { merged.startOffset = start }
         merged.completeCount = update.deliveryCompleteCount.ifNotNegative
         for fields in update.stateBatches { if let batch = ShareStateBatch(fields) { recent.append(batch) } }
-        if merged.batches.count <= ShareStateMerge.exactMax || 4 * recent.count > merged.batches.count {
-            (merged, recent) = (state, [])
+        if merged.batches.count <= ShareStateMerge.maxExact || 4 * recent.count > merged.batches.count {
+            merged = state
+            recent = []
         }
         // A copy, because the slice would keep a whole request or log chunk in memory.
         if update.checkpoint != merged.checkpoint { merged.checkpoint = ByteSlice(update.checkpoint.array) }
@@ -107,21 +111,22 @@ package struct StoredShareState: Equatable, Sendable {
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)
             $0.startOffset = start
             $0.deliveryCompleteCount = count(with: change) ?? -1
-            $0.stateBatches = ShareStateMerge.merged([], change.batches, from: start.ifNotNegative)
+            $0.stateBatches = ShareStateMerge.merged([], changes: change.batches, from: start.ifNotNegative)
                 .map { ShareUpdateValue.StateBatch($0) }
         }
     }
 
     /// The count belongs to its start offset. A late write may have an older start offset; then its count is ignored.
     private func count(with change: ShareStateChange) -> Int32? {
-        let (new, known) = (change.startOffset ?? -1, startOffset ?? -1)
-        if new > known { return change.completeCount }
-        if new < known { return completeCount }
+        let new = change.startOffset ?? -1
+        let existing = startOffset ?? -1
+        if new > existing { return change.completeCount }
+        if new < existing { return completeCount }
         return max(change.completeCount ?? -1, completeCount ?? -1).ifNotNegative
     }
 }
 
-/// What the leader of a partition wants to store.
+/// A partition leader's write.
 package struct ShareStateChange: Sendable {
     package var stateEpoch: Int32
     package var leaderEpoch: Int32

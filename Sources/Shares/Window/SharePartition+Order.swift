@@ -1,19 +1,19 @@
-// Order by key, and priorities: groups that want them get records by what is in them.
+// Per-key ordering and priorities for share groups.
 //
-// Of the records with one key one is with a member at a time, in the order of the log. The next one waits until it is done, even through
-// delays and dead letters. Among the others those of the highest priority come first, but now and then the oldest does, so that none
-// waits for ever.
+// Records with the same key are delivered one at a time, in log order. The next one waits for completion, even through
+// retries and dead-lettering. Among eligible records the highest priority goes first, but the oldest is chosen
+// periodically to prevent starvation.
 
 import Basics
 package import Coordination
 package import Records
 
-/// The traits of the records in a window, in order.
+/// The keys and priorities of the in-flight records, in offset order.
 struct ShareTraits: Hashable, Sendable {
     /// The traits of all records below are known.
     var end: Int64 = 0
     private(set) var records: [RecordTraits] = []
-    /// Records that were chosen by their priority since the oldest one was.
+    /// Records chosen by priority since the oldest record was last chosen.
     var choices = 0
 
     mutating func append(_ record: RecordTraits) { records.append(record) }
@@ -26,16 +26,16 @@ struct ShareTraits: Hashable, Sendable {
 }
 
 extension SharePartition {
-    /// One of so many records is the oldest one, whatever its priority.
+    /// Every eighth choice is the oldest record, regardless of priority.
     private static let choicesPerOldest = 8
 
     /// The offset from which on the driver must read the traits of records; nil if the window needs no more.
     package var nextTraits: Int64? {
         guard settings.needsTraits else { return nil }
-        return traits.end < endOffset || room > 0 ? traits.end : nil
+        return traits.end < endOffset || capacity > 0 ? traits.end : nil
     }
 
-    /// Adds what the log has from `nextTraits` up to `last`. Other offsets in between have no records for members.
+    /// Adds the records from `nextTraits` through `last`, and archives offsets without a record.
     package mutating func add(_ records: [RecordTraits], through last: Int64) {
         let newCount = min(space.limit, Int(max(0, last - endOffset + 1)))
         let last = min(last, endOffset + Int64(newCount) - 1)
@@ -51,39 +51,39 @@ extension SharePartition {
         traits.end = last + 1
     }
 
-    /// Returns the offsets of the records that a member gets next, in order: none that `avoided` had last.
+    /// Returns the ascending offsets to deliver next, except those whose last holder was `avoided`.
     package mutating func choose(max count: Int, avoiding avoided: Int32? = nil) -> [Int64] {
         guard count > 0, hasStoredStart else { return [] }
-        var queues = [[Int64]](repeating: [], count: settings.hasPriorities ? Int(RecordTraits.priorityMax) + 1 : 1)
+        var queues = [[Int64]](repeating: [], count: settings.hasPriorities ? Int(RecordTraits.maxPriority) + 1 : 1)
         var busyKeys = heldKeys
         var run = runs.run(from: startOffset)
         for record in traits.records {
             if run?.last ?? .max < record.offset { run = runs.run(from: record.offset) }
-            guard let condition = run?.condition, record.offset < expiriesEnd else { break }
-            if condition.state.isFinal { continue }
+            guard let status = run?.status, record.offset < expiriesEnd else { break }
+            if status.state.isFinal { continue }
             if settings.isOrderedByKey, record.key != 0, !busyKeys.insert(record.key).inserted { continue }
-            guard condition.isDeliverable(avoiding: avoided) else { continue }
+            guard status.isDeliverable(avoiding: avoided) else { continue }
             queues[settings.hasPriorities ? Int(record.priority) : 0].append(record.offset)
             if !settings.hasPriorities, queues[0].count == count { break }
         }
         return withoutSuspects(settings.hasPriorities ? choose(max: count, from: queues) : queues[0])
     }
 
-    /// Leaves out records that have failed often, unless the first one has. Then returns it, with at most a part of the records
-    /// that were delivered as often.
+    /// Removes suspected poison messages. If the first record is one, returns only a group of records with the same
+    /// failure count.
     private func withoutSuspects(_ chosen: [Int64]) -> [Int64] {
-        let counts = chosen.map { runs.run(from: $0)?.condition.failureCount ?? 0 }
+        let counts = chosen.map { runs.run(from: $0)?.status.failureCount ?? 0 }
         guard let first = counts.first else { return [] }
         let alike = counts.prefix { $0 == first }.count
-        let companionCount = Int(runs.run(from: chosen[0])?.condition.companionCount ?? 0)
-        if let part = settings.partCount(of: companionCount > 0 ? companionCount : alike, after: first) {
+        let deliveryGroupSize = Int(runs.run(from: chosen[0])?.status.deliveryGroupSize ?? 0)
+        if let part = settings.partCount(of: deliveryGroupSize > 0 ? deliveryGroupSize : alike, after: first) {
             return Array(chosen.prefix(min(part, alike)))
         }
         return zip(chosen, counts).filter { settings.partCount(of: 1, after: $0.1) == nil }.map(\.0)
     }
 
-    /// The keys of all acquired records. If the group was not ordered by key until now, an acquired record need not be the first
-    /// one of its key.
+    /// The keys of all acquired records. If the group was not ordered by key until now, an acquired record need not be
+    /// the first one of its key.
     private var heldKeys: Set<UInt64> {
         guard settings.isOrderedByKey else { return [] }
         var keys: Set<UInt64> = []
@@ -117,9 +117,10 @@ extension SharePartition {
         return chosen.sorted()
     }
 
-    /// Gives `holder` the records that `choose` has returned in the same turn. The log has no more records at the offsets in `missing`.
+    /// Acquires the records that `choose` has just returned. Offsets in `missing` are no longer in the log, and are
+    /// archived.
     package mutating func acquire(
-        _ chosen: [Int64], missing: Set<Int64>, for holder: Int32, _ moment: Moment
+        _ chosen: [Int64], missing: Set<Int64>, for holder: Int32, moment: Moment
     ) -> [ShareAcquiredRange] {
         var acquired: [ShareAcquiredRange] = []
         for offset in chosen {
@@ -135,7 +136,7 @@ extension SharePartition {
                 acquired.append(ShareAcquiredRange(first: offset, last: offset, deliveryCount: count))
             }
         }
-        acquire(acquired, for: holder, companionCount: acquired.reduce(0) { $0 + $1.count }, moment)
+        acquire(acquired, for: holder, deliveryGroupSize: acquired.reduce(0) { $0 + $1.count }, moment: moment)
         return acquired
     }
 }

@@ -1,73 +1,80 @@
-// Records that are handed out one by one, for as long as their holder likes: so do queues of AMQP. What becomes of such a record takes effect
-// at once, and is stored with the next write.
+// Record-by-record acquisition without a lock timeout, for AMQP (`QueueCursor`). Unlike share consumer
+// acknowledgements, these changes take effect immediately, and are stored with the next write.
 
 import Basics
 import Coordination
 
 extension SharePartition {
-    /// No member of a share group has this number.
+    /// A holder ID that no share session uses.
     private static let cursorHolder: Int32 = -1
 
-    /// The first record that waits for a holder, if the log has one there.
+    /// The offset of the first ready record. It may be at the log end.
     var firstReady: Int64 { runs.first(.deliverable)?.first ?? endOffset }
 
-    /// Returns how often a record that waits was delivered; nil if it does not wait.
+    /// Returns nil if the record is not ready.
     func deliveryCount(ofReady offset: Int64) -> Int16? {
         guard offset < endOffset else { return 0 }
-        guard let run = runs.run(from: offset), run.first <= offset, run.condition.isDeliverable else { return nil }
-        return run.condition.deliveryCount
+        guard let run = runs.run(from: offset), run.first <= offset, run.status.isDeliverable else { return nil }
+        return run.status.deliveryCount
     }
 
-    /// Returns false if the record does not wait.
-    mutating func hold(_ offset: Int64) -> Bool {
+    /// Returns false if the record is not ready.
+    mutating func acquireForCursor(_ offset: Int64) -> Bool {
         guard let count = deliveryCount(ofReady: offset) else { return false }
-        var held = ShareCondition()
-        (held.state, held.holder, held.lockEnd) = (.acquired, SharePartition.cursorHolder, .distantFuture)
+        var held = InFlightState()
+        held.state = .acquired
+        held.holder = SharePartition.cursorHolder
+        held.lockEnd = .distantFuture
         held.deliveryCount = min(count, .max - 1) + 1
         if offset >= endOffset {
             extend(through: offset - 1)
-            extend(through: offset, held)
+            extend(through: offset, status: held)
         } else {
-            runs.change([offset...offset], { $0 }) { condition, _ in
-                // The next write has how often it has come back.
-                (held.expiry, held.storage) = (condition.expiry, condition.storage)
-                condition = held
+            runs.change([offset...offset], range: { $0 }) { status, _ in
+                // Keep the dirty flag, so that the next write stores the earlier requeue.
+                held.expiry = status.expiry
+                held.storage = status.storage
+                status = held
             }
         }
         return true
     }
 
-    /// The held records of `ranges` wait again. Unless they `wereSent`, that was no delivery.
+    /// Requeues acquired records. Unless they `wereSent`, the delivery does not count.
     mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
-        changeHeld(ranges) { condition in
-            (condition.state, condition.holder, condition.lockEnd) = (.available, 0, .none)
-            if !wereSent { condition.deliveryCount -= 1 }
+        changeHeld(ranges) { status in
+            status.state = .available
+            status.holder = 0
+            status.lockEnd = .none
+            if !wereSent { status.deliveryCount -= 1 }
         }
     }
 
-    /// The held records of `ranges` are done; with a cause they get dead letters, if the group has a topic for them.
-    mutating func finish(held ranges: [ClosedRange<Int64>], _ cause: DeadLetterCause?) {
+    /// Completes acquired records. With a `cause`, they are dead-lettered if the group has a dead-letter topic.
+    mutating func finish(held ranges: [ClosedRange<Int64>], cause: DeadLetterCause?) {
         let settings = settings
-        changeHeld(ranges) { condition in
-            if let cause, settings.hasDeadLetters { return settings.giveUp(&condition, cause) }
-            condition.archive()
-            condition.state = .acknowledged
+        changeHeld(ranges) { status in
+            if let cause, settings.hasDeadLetters { return settings.discard(&status, cause: cause) }
+            status.archive()
+            status.state = .acknowledged
         }
     }
 
-    private mutating func changeHeld(_ ranges: [ClosedRange<Int64>], _ change: (inout ShareCondition) -> Void) {
-        // The log may have lost them meanwhile.
-        let known = ranges.filter { $0.upperBound >= startOffset }.map { max($0.lowerBound, startOffset)...$0.upperBound }
-        runs.change(known, { $0 }) { condition, _ in
-            guard condition.state == .acquired, condition.holder == SharePartition.cursorHolder else { return }
-            change(&condition)
-            condition.storage = .changed
+    private mutating func changeHeld(_ ranges: [ClosedRange<Int64>], change: (inout InFlightState) -> Void) {
+        // The records may have been deleted meanwhile.
+        let existing = ranges.filter { $0.upperBound >= startOffset }.map {
+            max($0.lowerBound, startOffset)...$0.upperBound
+        }
+        runs.change(existing, range: { $0 }) { status, _ in
+            guard status.state == .acquired, status.holder == SharePartition.cursorHolder else { return }
+            change(&status)
+            status.storage = .changed
         }
     }
 
-    /// All records below `end` that wait are done.
+    /// Archives all waiting records below `end`.
     mutating func purge(below end: Int64) {
         extend(through: end - 1)
-        runs.changeAll(.available) { $0.condition.archive() }
+        runs.changeAll(.available) { $0.status.archive() }
     }
 }

@@ -1,49 +1,52 @@
-// The window of a partition in a share group: the state of each record from the first unfinished one to the last one that was delivered.
+// The state machine of a share partition (KIP-932). It tracks a window of in-flight records, from the first incomplete
+// record to the last delivered one:
 //
-// A plain value. Its driver reads the log, stores the state, and calls at the deadlines that the value names. What a member says of a record
-// takes effect when it is stored; the end of a lock takes effect at once. Records are in the states of `ShareRecordState`:
+//     available → acquired       fetched by a member
+//     acquired  → available      released, lock timed out, or member disconnected
+//     acquired  → acknowledged   accepted
+//     acquired  → archived       rejected, or delivery limit reached
+//     available → archived       expired, or dropped from a full queue
 //
-//     available → acquired    by `acquire`
-//     acquired → available    released, or lock ended, or member gone
-//     acquired → acknowledged accepted
-//     acquired → archived     rejected or delivered too often; with dead letters by way of `archiving`
-//     available → archived    expired, or the oldest of a full queue; also by way of `archiving`
+// With a dead-letter topic, records pass through `archiving` before `archived`.
 //
-// In this folder: `ShareRuns` has the runs of equal records, and the extensions have what members, time, storage, order and limits do.
+// This is a value without I/O or locks. Its driver, `SharePartitionLeader`, reads the log, stores the writes and runs
+// the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back if the write
+// fails. A lock timeout takes effect immediately.
 
 package import Basics
 package import Coordination
 
 package struct SharePartition: Sendable {
     package var settings: ShareSettings
-    /// The version of the stored state, which rises when the start offset is set from outside.
+    /// Increases when the group's offsets are reset.
     package let stateEpoch: Int32
-    /// All records below it are done, and this is stored. `startOffset <= endOffset`, and `runs` has exactly the records between them.
+    /// All records below this offset are stored as complete. `runs` covers exactly `startOffset..<endOffset`.
     package private(set) var startOffset: Int64 {
         didSet {
-            precondition(oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
+            precondition(
+                oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
         }
     }
-    /// No member has had a record from here on.
+    /// No record from this offset on has been delivered.
     package private(set) var endOffset: Int64
     /// The log has no records below this offset.
     var logStartOffset: Int64 = 0
     var runs = ShareRuns()
     /// Whether the driver must begin another write.
     package internal(set) var needsWrite = false
-    /// Whether the start offset is stored. Before that, members get no records: a later leader could begin at a higher offset,
-    /// and skip records that are not done.
+    /// Delivery waits for this, because a later leader could otherwise choose a higher start offset and skip incomplete
+    /// records.
     package internal(set) var hasStoredStart = false
     package var isWriting: Bool { writeSettings != nil }
-    /// The settings by which the write in flight was made. What it has stored follows from them, whatever they are now.
+    /// The settings when the in-flight write began. They determine what it stores, even if they have changed since.
     var writeSettings: ShareSettings?
     /// Keys and priorities of the records, if the group orders by them.
     var traits = ShareTraits()
-    /// The unfinished records below this offset have their expiries. Members get no others.
+    /// Expiries are known below this offset. Later records are not deliverable yet.
     package internal(set) var expiriesEnd = Int64.max
 
-    /// The window at the start of a group: nothing was delivered yet.
-    package init(startOffset: Int64, stateEpoch: Int32, _ settings: ShareSettings) {
+    /// Creates the state of a group that has not consumed the partition yet.
+    package init(startOffset: Int64, stateEpoch: Int32, settings: ShareSettings) {
         self.settings = settings
         self.stateEpoch = stateEpoch
         self.startOffset = startOffset
@@ -52,70 +55,70 @@ package struct SharePartition: Sendable {
         needsWrite = true
     }
 
-    /// The window that an earlier leader has stored. Records that were acquired then are available.
-    package init(_ stored: ShareState, startOffset: Int64, _ settings: ShareSettings, _ moment: Moment) {
-        self.init(startOffset: startOffset, stateEpoch: stored.stateEpoch, settings)
-        (needsWrite, hasStoredStart) = (false, true)
+    /// Restores a stored state. Records that were acquired are available again.
+    package init(_ stored: ShareState, startOffset: Int64, settings: ShareSettings, moment: Moment) {
+        self.init(startOffset: startOffset, stateEpoch: stored.stateEpoch, settings: settings)
+        needsWrite = false
+        hasStoredStart = true
         for batch in stored.batches where batch.last >= endOffset {
             let first = max(batch.first, endOffset)
             if first > endOffset { extend(through: first - 1) }
-            var condition = ShareCondition()
-            // Acquired is never stored, so that a record in this state comes from elsewhere.
-            condition.state = batch.state == .acquired ? .available : batch.state
-            condition.deliveryCount = batch.deliveryCount
-            if batch.state.isFinal { condition.finish() }
-            if batch.state == .available, settings.isSuspect(after: batch.deliveryCount) {
-                condition.companionCount = Int32(clamping: batch.last - batch.first + 1)
+            var status = InFlightState()
+            // Martlet never stores the acquired state, but tolerates it.
+            status.state = batch.state == .acquired ? .available : batch.state
+            status.deliveryCount = batch.deliveryCount
+            if batch.state.isFinal { status.finish() }
+            if batch.state == .available, settings.isPoisonSuspect(after: batch.deliveryCount) {
+                status.deliveryGroupSize = Int32(clamping: batch.last - batch.first + 1)
             }
             if batch.state == .archiving {
-                condition.cause =
+                status.cause =
                     batch.cause ?? (batch.deliveryCount >= settings.deliveryCountLimit ? .tooManyDeliveries : .rejected)
             }
             if let notBefore = batch.notBefore, notBefore > moment.wallClock {
-                condition.notBefore = moment.now + .milliseconds(notBefore.milliseconds - moment.wallClock.milliseconds)
+                status.notBefore = moment.now + .milliseconds(notBefore.milliseconds - moment.wallClock.milliseconds)
             }
-            extend(through: batch.last, condition)
+            extend(through: batch.last, status: status)
         }
         removeFinished()
     }
 
     /// Adds the records up to `last` to the window.
-    mutating func extend(through last: Int64, _ condition: ShareCondition = ShareCondition()) {
+    mutating func extend(through last: Int64, status: InFlightState = InFlightState()) {
         guard last >= endOffset else { return }
         precondition(runs.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
-        runs.append(ShareRun(first: endOffset, last: last, condition: condition))
+        runs.append(ShareRun(first: endOffset, last: last, status: status))
         endOffset = last + 1
     }
 
-    /// Moves the start behind the records that are done and stored.
+    /// Advances the start offset past the records that are stored as complete.
     mutating func removeFinished() {
         guard let start = runs.removeFirst(while: { $0.state.isFinal && $0.storage == .stored }) else { return }
         startOffset = start
         traits.remove(below: start)
     }
 
-    /// Whether the window belongs to this state. Else the group was deleted and made anew, or its start was set from outside.
-    package func continues(_ stored: ShareState) -> Bool {
+    /// Returns false if the group has been recreated or reset since this state was loaded.
+    package func matches(_ stored: ShareState) -> Bool {
         stored.stateEpoch == stateEpoch && (stored.startOffset != nil || !hasStoredStart)
     }
 
     // MARK: Limits
 
-    /// How many records that nobody has had may be delivered. `limit` is the number that the window never exceeds, not even to
-    /// deliver a whole record batch.
+    /// How many new records may be delivered: a soft limit that the last batch may exceed, and a hard limit.
     var space: (room: Int, limit: Int) {
         let unfinished = counts.unfinished
-        // Delayed records leave their places to others.
-        let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.delayedMax) : unfinished
-        let limit = max(0, settings.unfinishedMax - unfinished)
-        return (min(limit, max(0, settings.windowMax - occupied)), limit)
+        // Records in retry backoff may be exempt from the in-flight limit.
+        let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
+        let limit = max(0, settings.maxUnfinished - unfinished)
+        return (min(limit, max(0, settings.maxInFlight - occupied)), limit)
     }
 
-    package var room: Int { space.room }
+    package var capacity: Int { space.room }
 
-    /// The time until the next delayed record, if all unfinished ones are delayed and leave no room for others; else nil.
-    package func delayWithoutRoom(at now: Instant) -> Duration? {
-        guard counts.delayed == counts.unfinished, room == 0, let next = nextDeadline else { return nil }
+    /// The time until the next retry, if records in backoff fill the whole window.
+    package func delayUntilCapacity(at now: Instant) -> Duration? {
+        guard counts.delayed == counts.unfinished, capacity == 0, let next = nextDeadline else { return nil }
         return next - now
     }
 
@@ -129,27 +132,27 @@ package struct SharePartition: Sendable {
         needsWrite = true
         let last = min(offset, endOffset) - 1
         if startOffset <= last {
-            runs.change([startOffset...last], { $0 }) { condition, _ in
-                // A record stays until its dead letter is written, which names it even if the log does not have it.
-                if !condition.state.isFinal, condition.state != .archiving { condition.archive() }
+            runs.change([startOffset...last], range: { $0 }) { status, _ in
+                // A pending dead letter is still written, even if the record is deleted.
+                if !status.state.isFinal, status.state != .archiving { status.archive() }
             }
         }
-        var gone = ShareCondition()
+        var gone = InFlightState()
         gone.archive()
-        extend(through: offset - 1, gone)
+        extend(through: offset - 1, status: gone)
         traits.end = max(traits.end, offset)
     }
 
-    // MARK: Explanation
+    // MARK: Diagnostics
 
     package var counts: ShareCounts { runs.counts }
 
-    /// The first record that is not done, and what it waits for.
+    /// The first incomplete record.
     package struct Oldest: Hashable, Sendable {
         package var offset: Int64
         package var state: ShareRecordState
         package var deliveryCount: Int16
-        /// Who has it; nil unless it is acquired.
+        /// Nil unless the record is acquired.
         package var holder: Int32?
         /// Time until its lock or its delay ends.
         package var remaining: Duration
@@ -157,20 +160,20 @@ package struct SharePartition: Sendable {
 
     package func oldest(at now: Instant) -> Oldest? {
         guard let run = runs.first(.unfinished) else { return nil }
-        let end = run.condition.state == .acquired ? run.condition.lockEnd : run.condition.notBefore
+        let end = run.status.state == .acquired ? run.status.lockEnd : run.status.notBefore
         return Oldest(
-            offset: run.first, state: run.condition.state, deliveryCount: run.condition.deliveryCount,
-            holder: run.condition.state == .acquired ? run.condition.holder : nil, remaining: end > now ? end - now : .zero)
+            offset: run.first, state: run.status.state, deliveryCount: run.status.deliveryCount,
+            holder: run.status.state == .acquired ? run.status.holder : nil, remaining: end > now ? end - now : .zero)
     }
 
-    /// Records that the holders have.
-    package func heldCount(by holders: [Int32]) -> Int {
-        runs.all(.acquired).reduce(0) { $1.condition.isHeld && holders.contains($1.condition.holder) ? $0 + $1.count : $0 }
+    /// The number of unacknowledged records of these holders.
+    package func acquiredCount(by holders: [Int32]) -> Int {
+        runs.all(.acquired).reduce(0) { $1.status.isHeld && holders.contains($1.status.holder) ? $0 + $1.count : $0 }
     }
 
     /// The state of the record at `offset`, as members see it; nil outside of the window.
     package func state(of offset: Int64) -> (state: ShareRecordState, deliveryCount: Int16)? {
         guard let run = runs.run(from: offset), run.first <= offset else { return nil }
-        return (run.condition.state, run.condition.deliveryCount)
+        return (run.status.state, run.status.deliveryCount)
     }
 }

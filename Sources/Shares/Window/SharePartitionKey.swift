@@ -1,4 +1,4 @@
-// A partition in a share group. With its text, FindCoordinator finds the coordinator of its state.
+// Identifies a share partition. Its description is the FindCoordinator key of its share coordinator.
 
 package import Basics
 

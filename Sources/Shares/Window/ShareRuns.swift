@@ -1,10 +1,11 @@
-// The runs of a window, in order and without holes. No step walks over all of them: they lie in short pages, the numbers of records by state
-// are running sums, and a tree over the pages says where the changed runs are, and the deliverable ones, and the next deadline.
+// A share partition's in-flight records, as contiguous runs of equal state. To avoid full scans, the runs are kept in
+// small pages, the counts are running sums, and a segment tree over the pages finds dirty runs, deliverable runs and
+// the next deadline.
 
 import Basics
 
 struct ShareRuns: Sendable {
-    private static let pageMax = 24
+    private static let maxPage = 24
 
     private struct Page: Sendable {
         /// Never empty. `runs[i].last + 1 == runs[i + 1].first`, also from one page to the next, and neighbours differ.
@@ -15,7 +16,7 @@ struct ShareRuns: Sendable {
 
         mutating func summarize() {
             summary = RunSummary()
-            for index in 0..<runs.count { summary = summary + RunSummary(runs[index].condition) }
+            for index in 0..<runs.count { summary = summary + RunSummary(runs[index].status) }
         }
     }
 
@@ -27,23 +28,23 @@ struct ShareRuns: Sendable {
     /// The offset of the last record; nil if there is none.
     var last: Int64? { pages.isEmpty ? nil : pages[pages.count - 1].last }
     var deadline: Instant { tree[1].deadline }
-    /// Visits all pages.
+    /// Linear in the number of pages.
     var count: Int { pages.reduce(0) { $0 + $1.runs.count } }
 
     // MARK: Search
 
-    /// Returns the run with `offset`, or the first one behind it.
+    /// Returns the run that contains `offset`, or the first one after it.
     func run(from offset: Int64) -> ShareRun? {
         let page = page(of: offset)
         return page < pages.count ? pages[page].runs[index(of: offset, in: page)] : nil
     }
 
-    /// Returns the first run of this kind that has `offset` or lies behind it.
+    /// Returns the first run of this kind at or after `offset`.
     func first(_ kind: RunSummary.Kinds, from offset: Int64 = .min) -> ShareRun? {
         var next = page(of: offset)
         while let page = firstPage(from: next, where: { $0.kinds.contains(kind) }) {
             for index in index(of: offset, in: page)..<pages[page].runs.count
-            where RunSummary(pages[page].runs[index].condition).kinds.contains(kind) {
+            where RunSummary(pages[page].runs[index].status).kinds.contains(kind) {
                 return pages[page].runs[index]
             }
             next = page + 1
@@ -60,9 +61,10 @@ struct ShareRuns: Sendable {
         }
     }
 
-    /// The page with `offset`, or the first one behind it.
+    /// Returns the page that contains `offset`, or the first one after it.
     private func page(of offset: Int64) -> Int {
-        var (low, high) = (0, pages.count)
+        var low = 0
+        var high = pages.count
         while low < high {
             let middle = (low + high) / 2
             if pages[middle].last < offset { low = middle + 1 } else { high = middle }
@@ -71,7 +73,8 @@ struct ShareRuns: Sendable {
     }
 
     private func index(of offset: Int64, in page: Int) -> Int {
-        var (low, high) = (0, pages[page].runs.count)
+        var low = 0
+        var high = pages[page].runs.count
         while low < high {
             let middle = (low + high) / 2
             if pages[page].runs[middle].last < offset { low = middle + 1 } else { high = middle }
@@ -79,7 +82,7 @@ struct ShareRuns: Sendable {
         return low
     }
 
-    /// `matches` must be true for a sum if it is for one of its parts, and only then.
+    /// `matches` must hold for a combined summary exactly if it holds for one of its parts.
     private func firstPage(from page: Int, where matches: (RunSummary) -> Bool) -> Int? {
         guard page < pages.count, matches(tree[1]) else { return nil }
         let leaves = tree.count / 2
@@ -98,31 +101,32 @@ struct ShareRuns: Sendable {
 
     // MARK: Changes
 
-    /// Appends a run that begins behind the last one.
+    /// The run must directly follow the last one.
     mutating func append(_ run: ShareRun) {
-        counts.add(run.count, run.condition)
+        counts.add(run.count, status: run.status)
         if pages.isEmpty { pages.append(Page(runs: [])) }
         ShareRuns.append(run, to: &pages[pages.count - 1].runs)
-        repair(pages.count - 1)
+        rebalance(pages.count - 1)
     }
 
     private static func append(_ run: ShareRun, to runs: inout [ShareRun]) {
         precondition(run.first <= run.last, "a run has records")
         precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "the runs of a window have no holes")
-        if !runs.isEmpty, runs[runs.count - 1].condition == run.condition {
+        if !runs.isEmpty, runs[runs.count - 1].status == run.status {
             runs[runs.count - 1].last = run.last
         } else {
             runs.append(run)
         }
     }
 
-    /// Removes the first runs that fulfil the condition, and returns the offset behind the last of them.
-    mutating func removeFirst(while isRemoved: (ShareCondition) -> Bool) -> Int64? {
-        var (end, whole) = (Int64?.none, 0)
+    /// Removes the leading runs that match, and returns their end offset.
+    mutating func removeFirst(while isRemoved: (InFlightState) -> Bool) -> Int64? {
+        var end: Int64?
+        var whole = 0
         while whole < pages.count {
-            let count = pages[whole].runs.prefix { isRemoved($0.condition) }.count
+            let count = pages[whole].runs.prefix { isRemoved($0.status) }.count
             for run in pages[whole].runs[..<count] {
-                counts.add(-run.count, run.condition)
+                counts.add(-run.count, status: run.status)
                 end = run.last + 1
             }
             guard count == pages[whole].runs.count else {
@@ -136,80 +140,85 @@ struct ShareRuns: Sendable {
             pages.removeFirst(whole)
             buildTree()
         }
-        if !pages.isEmpty { repair(0) }
+        if !pages.isEmpty { rebalance(0) }
         return end
     }
 
-    /// Changes the conditions of all runs of this kind, in order.
-    mutating func changeAll(_ kind: RunSummary.Kinds, _ change: (inout ShareRun) -> Void) {
-        changeAll(where: { $0.kinds.contains(kind) }, change)
+    /// Modifies all runs of this kind, in offset order.
+    mutating func changeAll(_ kind: RunSummary.Kinds, change: (inout ShareRun) -> Void) {
+        changeAll(where: { $0.kinds.contains(kind) }, change: change)
     }
 
-    /// Changes the conditions of all runs whose deadline has come.
-    mutating func changeAll(dueAt now: Instant, _ change: (inout ShareRun) -> Void) {
-        changeAll(where: { $0.deadline <= now }, change)
+    /// Modifies all runs whose deadline has passed.
+    mutating func changeAll(dueAt now: Instant, change: (inout ShareRun) -> Void) {
+        changeAll(where: { $0.deadline <= now }, change: change)
     }
 
-    private mutating func changeAll(where matches: (RunSummary) -> Bool, _ change: (inout ShareRun) -> Void) {
+    private mutating func changeAll(where matches: (RunSummary) -> Bool, change: (inout ShareRun) -> Void) {
         var next = Int64.min
         while matches(tree[1]), let page = firstPage(from: page(of: next), where: matches) {
             var joins = false
             for index in index(of: next, in: page)..<pages[page].runs.count {
                 var run = pages[page].runs[index]
-                guard matches(RunSummary(run.condition)) else { continue }
-                counts.add(-run.count, run.condition)
+                guard matches(RunSummary(run.status)) else { continue }
+                counts.add(-run.count, status: run.status)
                 change(&run)
-                counts.add(run.count, run.condition)
+                counts.add(run.count, status: run.status)
                 pages[page].runs[index] = run
                 joins = joins || isAlike(index - 1, in: page) || isAlike(index, in: page)
             }
             next = pages[page].last + 1
             if joins { pages[page].runs = joined(page...page) }
-            repair(page)
+            rebalance(page)
         }
     }
 
-    /// Changes the records of `items`, whose ranges are in order and do not overlap. Records outside of the window are left out.
+    /// Changes the records of `items`, whose ranges are in order and do not overlap. Records outside of the window are
+    /// left out.
     mutating func change<Item>(
-        _ items: [Item], _ range: (Item) -> ClosedRange<Int64>, _ change: (inout ShareCondition, Item) -> Void
+        _ items: [Item], range: (Item) -> ClosedRange<Int64>, change: (inout InFlightState, Item) -> Void
     ) {
         // The items from `next` on, and the records from `from` on, are not changed yet.
-        var (next, from) = (0, Int64.min)
-        while next < items.count, case let page = page(of: max(from, range(items[next]).lowerBound)), page < pages.count {
+        var next = 0
+        var from = Int64.min
+        while next < items.count, case let page = page(of: max(from, range(items[next]).lowerBound)), page < pages.count
+        {
             // The neighbours on both sides may join the changed runs.
             let start = max(0, index(of: max(from, range(items[next]).lowerBound), in: page) - 1)
             var end = start
             var changed: [ShareRun] = []
             while end < pages[page].runs.count {
-                let (run, isBehind) = (pages[page].runs[end], next == items.count)
-                counts.add(-run.count, run.condition)
+                let run = pages[page].runs[end]
+                let isBehind = next == items.count
+                counts.add(-run.count, status: run.status)
                 ShareRuns.split(
-                    run, items, &next, { max(from, range($0).lowerBound)...range($0).upperBound }, change, into: &changed)
+                    run, items: items, next: &next, range: { max(from, range($0).lowerBound)...range($0).upperBound },
+                    change: change, into: &changed)
                 end += 1
                 if isBehind { break }
             }
-            for run in changed { counts.add(run.count, run.condition) }
+            for run in changed { counts.add(run.count, status: run.status) }
             pages[page].runs.replaceSubrange(start..<end, with: changed)
             from = pages[page].last + 1
-            repair(page)
+            rebalance(page)
         }
     }
 
-    /// Adds `run` to `changed`, in parts where the items from `next` on change some of it.
+    /// Appends `run` to `changed`, split wherever the items from `next` on modify it.
     private static func split<Item>(
-        _ run: ShareRun, _ items: [Item], _ next: inout Int, _ range: (Item) -> ClosedRange<Int64>,
-        _ change: (inout ShareCondition, Item) -> Void, into changed: inout [ShareRun]
+        _ run: ShareRun, items: [Item], next: inout Int, range: (Item) -> ClosedRange<Int64>,
+        change: (inout InFlightState, Item) -> Void, into changed: inout [ShareRun]
     ) {
         var rest = run
         while next < items.count, case let wanted = range(items[next]), wanted.lowerBound <= rest.last {
             if rest.first < wanted.lowerBound {
-                append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, condition: rest.condition), to: &changed)
+                append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, status: rest.status), to: &changed)
                 rest.first = wanted.lowerBound
             }
             let last = min(rest.last, wanted.upperBound)
             if last >= rest.first {
-                var part = ShareRun(first: rest.first, last: last, condition: rest.condition)
-                change(&part.condition, items[next])
+                var part = ShareRun(first: rest.first, last: last, status: rest.status)
+                change(&part.status, items[next])
                 append(part, to: &changed)
                 rest.first = last + 1
             }
@@ -222,13 +231,13 @@ struct ShareRuns: Sendable {
 
     // MARK: Pages
 
-    /// After a change of a page: joins it with its neighbours, or divides it, and corrects the tree.
-    private mutating func repair(_ page: Int) {
-        let low = page > 0 && belongsToNext(page - 1) ? page - 1 : page
-        let high = page + 1 < pages.count && belongsToNext(page) ? page + 1 : page
-        guard low < high || pages[page].runs.count > ShareRuns.pageMax else { return updateTree(page) }
+    /// Merges or splits a modified page as needed, and updates the tree.
+    private mutating func rebalance(_ page: Int) {
+        let low = page > 0 && shouldMergeWithNext(page - 1) ? page - 1 : page
+        let high = page + 1 < pages.count && shouldMergeWithNext(page) ? page + 1 : page
+        guard low < high || pages[page].runs.count > ShareRuns.maxPage else { return updateTree(page) }
         let runs = joined(low...high)
-        let count = (runs.count + ShareRuns.pageMax - 1) / ShareRuns.pageMax
+        let count = (runs.count + ShareRuns.maxPage - 1) / ShareRuns.maxPage
         var parts = (0..<count).map { Page(runs: Array(runs[$0 * runs.count / count..<($0 + 1) * runs.count / count])) }
         for index in parts.indices { parts[index].summarize() }
         pages.replaceSubrange(low...high, with: parts)
@@ -236,16 +245,16 @@ struct ShareRuns: Sendable {
         for page in low...high { updateTree(page) }
     }
 
-    /// Whether the run at `index` and the next one are in the page, and have the same condition.
+    /// Whether the run at `index` and its successor in the page have equal state.
     private func isAlike(_ index: Int, in page: Int) -> Bool {
         index >= 0 && index + 1 < pages[page].runs.count
-            && pages[page].runs[index].condition == pages[page].runs[index + 1].condition
+            && pages[page].runs[index].status == pages[page].runs[index + 1].status
     }
 
-    private func belongsToNext(_ page: Int) -> Bool {
+    private func shouldMergeWithNext(_ page: Int) -> Bool {
         let count = pages[page].runs.count
-        return count + pages[page + 1].runs.count <= ShareRuns.pageMax / 2
-            || pages[page].runs[count - 1].condition == pages[page + 1].runs[0].condition
+        return count + pages[page + 1].runs.count <= ShareRuns.maxPage / 2
+            || pages[page].runs[count - 1].status == pages[page + 1].runs[0].status
     }
 
     private func joined(_ range: ClosedRange<Int>) -> [ShareRun] {
@@ -265,7 +274,7 @@ struct ShareRuns: Sendable {
         }
     }
 
-    /// For another number of pages.
+    /// Call when the number of pages has changed.
     private mutating func buildTree() {
         var leaves = 1
         while leaves < pages.count { leaves *= 2 }

@@ -1,10 +1,11 @@
-// Reads the strings, bytes, structs and arrays of the protocol. Each length is compared with the remaining bytes before memory is
-// allocated. The memory of arrays counts against the reader's budget, so that a frame cannot take much more memory than its size.
+// Reads the strings, bytes, structs and arrays of the protocol. Each length is compared with the remaining bytes before
+// memory is allocated. The memory of arrays counts against the reader's budget, so that a frame cannot take much more
+// memory than its size.
 
 package import Bytes
 
 /// The greatest length of a string, in UTF-8 bytes.
-let stringBytesMax = Int(Int16.max)
+let maxStringBytes = Int(Int16.max)
 
 extension ByteReader {
     @inline(never)
@@ -12,7 +13,7 @@ extension ByteReader {
         try readInteger(UInt8.self, field) != 0
     }
 
-    /// Calls `readInteger`, which is inlined elsewhere: rare messages need less code.
+    /// An out-of-line `readInteger`, which reduces the code size of rarely used messages.
     @inline(never)
     package mutating func readCalled<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, _ field: StaticString
@@ -22,7 +23,7 @@ extension ByteReader {
 
     /// A length of 4 bytes, or as a varint plus one in flexible versions; nil for null.
     @inline(never)
-    private mutating func readLength(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Int? {
+    private mutating func readLength(_ flexible: Bool, field: StaticString) throws(DecodeError) -> Int? {
         if flexible {
             let raw = try readUnsignedVarint(field)
             return raw == 0 ? nil : Int(raw) - 1
@@ -35,10 +36,10 @@ extension ByteReader {
 
     /// Reads the length of a string: 2 bytes, or a varint in flexible versions.
     @inline(never)
-    private mutating func readTextLength(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Int? {
+    private mutating func readTextLength(_ flexible: Bool, field: StaticString) throws(DecodeError) -> Int? {
         if flexible {
-            guard let length = try readLength(true, field) else { return nil }
-            guard length <= stringBytesMax else { throw failure(.lengthTooLarge(length), field) }
+            guard let length = try readLength(true, field: field) else { return nil }
+            guard length <= maxStringBytes else { throw failure(.lengthTooLarge(length), field) }
             return length
         }
         let length = Int(try readInteger(Int16.self, field))
@@ -54,46 +55,46 @@ extension ByteReader {
     package mutating func readNullableString(
         _ flexible: Bool, _ field: StaticString, nullable: Bool = true
     ) throws(DecodeError) -> String? {
-        if let length = try readTextLength(flexible, field) { return try readText(length, field) }
+        if let length = try readTextLength(flexible, field: field) { return try readText(length, field: field) }
         guard nullable else { throw refuseNull(field) }
         return nil
     }
 
     @inline(never)
     package mutating func readString(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> String {
-        guard let length = try readTextLength(flexible, field) else { throw refuseNull(field) }
-        return try readText(length, field)
+        guard let length = try readTextLength(flexible, field: field) else { throw refuseNull(field) }
+        return try readText(length, field: field)
     }
 
     @inline(never)
     package mutating func readNullableBytes(
         _ flexible: Bool, _ field: StaticString, nullable: Bool = true
     ) throws(DecodeError) -> ByteSlice? {
-        if let length = try readLength(flexible, field) { return try readSlice(length, field) }
+        if let length = try readLength(flexible, field: field) { return try readSlice(length, field: field) }
         guard nullable else { throw refuseNull(field) }
         return nil
     }
 
     @inline(never)
     package mutating func readBytes(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> ByteSlice {
-        guard let length = try readLength(flexible, field) else { throw refuseNull(field) }
-        return try readSlice(length, field)
+        guard let length = try readLength(flexible, field: field) else { throw refuseNull(field) }
+        return try readSlice(length, field: field)
     }
 
     @inline(never)
     package mutating func readRecords(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> RecordsField {
-        guard let length = try readLength(flexible, field) else { return .none }
-        return .bytes(try readSlice(length, field))
+        guard let length = try readLength(flexible, field: field) else { return .none }
+        return .bytes(try readSlice(length, field: field))
     }
 
     /// The count of an array whose elements take at least `minimum` bytes here and `stride` bytes in memory.
     @inline(never)
     private mutating func readCount(
-        _ flexible: Bool, minimum: Int, stride: Int, _ field: StaticString
+        _ flexible: Bool, minimum: Int, stride: Int, field: StaticString
     ) throws(DecodeError) -> Int? {
-        guard let count = try readLength(flexible, field) else { return nil }
+        guard let count = try readLength(flexible, field: field) else { return nil }
         guard count <= remaining / minimum else { throw failure(.lengthTooLarge(count), field) }
-        try charge(count, stride: stride, field)
+        try charge(count, stride: stride, field: field)
         return count
     }
 
@@ -101,7 +102,7 @@ extension ByteReader {
         _ type: Element.Type, _ flexible: Bool, _ field: StaticString, nullable: Bool = true
     ) throws(DecodeError) -> [Element]? {
         let stride = MemoryLayout<Element>.stride
-        guard let count = try readCount(flexible, minimum: Element.minimumSize, stride: stride, field) else {
+        guard let count = try readCount(flexible, minimum: Element.minimumSize, stride: stride, field: field) else {
             guard nullable else { throw refuseNull(field) }
             return nil
         }
@@ -109,7 +110,7 @@ extension ByteReader {
         elements.reserveCapacity(count)
         for index in 0..<count {
             do throws(DecodeError) {
-                elements.append(try Element.read(&self, flexible, field))
+                elements.append(try Element.read(&self, flexible: flexible, field: field))
             } catch {
                 throw error.at(index)
             }
@@ -129,7 +130,7 @@ extension ByteReader {
         nullable: Bool = true
     ) throws(DecodeError) -> [Element]? {
         let stride = MemoryLayout<Element>.stride
-        guard let count = try readCount(flexible, minimum: minimum, stride: stride, field) else {
+        guard let count = try readCount(flexible, minimum: minimum, stride: stride, field: field) else {
             guard nullable else { throw refuseNull(field) }
             return nil
         }
@@ -139,7 +140,7 @@ extension ByteReader {
             do throws(DecodeError) {
                 elements.append(try Element(from: &self, version: version))
             } catch {
-                throw error.within(field, index)
+                throw error.within(field, index: index)
             }
         }
         return elements
@@ -159,7 +160,7 @@ extension ByteReader {
         do throws(DecodeError) {
             return try Value(from: &self, version: version)
         } catch {
-            throw error.within(field, nil)
+            throw error.within(field, index: nil)
         }
     }
 
@@ -179,9 +180,10 @@ extension DecodeError {
     @inline(never)
     func at(_ index: Int) -> DecodeError { DecodeError(reason, position: position, path: "\(path)[\(index)]") }
 
-    /// Returns the error with the struct `field`, or its element at `index`, in its path. Not inlined, since errors are rare.
+    /// Returns the error with the struct `field`, or its element at `index`, in its path. Not inlined, since errors are
+    /// rare.
     @inline(never)
-    func within(_ field: StaticString, _ index: Int?) -> DecodeError {
+    func within(_ field: StaticString, index: Int?) -> DecodeError {
         within(index.map { "\(field)[\($0)]" } ?? "\(field)")
     }
 }

@@ -1,5 +1,6 @@
-// Writes the strings, bytes, structs and arrays of the protocol. `nullable` is false in versions in which the field cannot be null:
-// nil is written as an empty value there, so that no frame is malformed. `unsupportedField` finds such values before.
+// Writes the strings, bytes, structs and arrays of the protocol. `nullable` is false in versions in which the field
+// cannot be null: nil is written as an empty value there, so that no frame is malformed. `unsupportedField` finds such
+// values before.
 
 package import Bytes
 
@@ -7,13 +8,13 @@ extension ByteWriter {
     @inline(never)
     package mutating func writeBool(_ value: Bool) { writeInteger(value ? UInt8(1) : 0) }
 
-    /// Calls `writeInteger`, which is inlined elsewhere: rare messages need less code.
+    /// An out-of-line `writeInteger`, which reduces the code size of rarely used messages.
     @inline(never)
     package mutating func writeCalled(_ value: some FixedWidthInteger & BitwiseCopyable) { writeInteger(value) }
 
     /// A length of 4 bytes, or as a varint plus one in flexible versions; -1 for null.
     @inline(never)
-    mutating func writeLength(_ length: Int, _ flexible: Bool) {
+    mutating func writeLength(_ length: Int, flexible: Bool) {
         if flexible {
             writeUnsignedVarint(UInt32(truncatingIfNeeded: length + 1))
         } else {
@@ -46,25 +47,25 @@ extension ByteWriter {
 
     @inline(never)
     package mutating func writeBytes(_ value: ByteSlice, _ flexible: Bool) {
-        writeLength(value.count, flexible)
+        writeLength(value.count, flexible: flexible)
         splice(value)
     }
 
     @inline(never)
     package mutating func writeNullableBytes(_ value: ByteSlice?, _ flexible: Bool, nullable: Bool = true) {
         if let value { return writeBytes(value, flexible) }
-        writeLength(nullable ? -1 : 0, flexible)
+        writeLength(nullable ? -1 : 0, flexible: flexible)
     }
 
     @inline(never)
     package mutating func writeRecords(_ value: RecordsField, _ flexible: Bool) {
         switch value {
-        case .none: writeLength(-1, flexible)
+        case .none: writeLength(-1, flexible: flexible)
         case .bytes(let slice):
-            writeLength(slice.count, flexible)
+            writeLength(slice.count, flexible: flexible)
             splice(slice)
         case .pieces(let pieces):
-            writeLength(value.count, flexible)
+            writeLength(value.count, flexible: flexible)
             for piece in pieces {
                 switch piece {
                 case .bytes(let slice): splice(slice)
@@ -75,19 +76,19 @@ extension ByteWriter {
     }
 
     package mutating func writeArray<Element: WireValue>(_ elements: [Element], _ flexible: Bool) {
-        writeLength(elements.count, flexible)
-        for element in elements { element.write(&self, flexible) }
+        writeLength(elements.count, flexible: flexible)
+        for element in elements { element.write(&self, flexible: flexible) }
     }
 
     package mutating func writeNullableArray<Element: WireValue>(
         _ elements: [Element]?, _ flexible: Bool, nullable: Bool = true
     ) {
         if let elements { return writeArray(elements, flexible) }
-        writeLength(nullable ? -1 : 0, flexible)
+        writeLength(nullable ? -1 : 0, flexible: flexible)
     }
 
     package mutating func writeStructs<Element: WireStruct>(_ elements: [Element], _ version: Int16, _ flexible: Bool) {
-        writeLength(elements.count, flexible)
+        writeLength(elements.count, flexible: flexible)
         // A span, since an iterator copies each element.
         let span = elements.span
         for index in span.indices { span[index].write(to: &self, version: version) }
@@ -97,7 +98,7 @@ extension ByteWriter {
         _ elements: [Element]?, _ version: Int16, _ flexible: Bool, nullable: Bool = true
     ) {
         if let elements { return writeStructs(elements, version, flexible) }
-        writeLength(nullable ? -1 : 0, flexible)
+        writeLength(nullable ? -1 : 0, flexible: flexible)
     }
 
     /// Writes a struct after a byte that says whether it is null: -1, or 0 in a tagged field (KIP-893).

@@ -10,14 +10,14 @@ package enum WireSize {
     }
 
     @inline(__always)
-    private static func length(_ length: Int, _ flexible: Bool) -> Int {
+    private static func length(_ length: Int, flexible: Bool) -> Int {
         flexible ? sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: length + 1)) : 4
     }
 
     /// Returns `text`, or as many of its first characters as a string of the protocol can have.
     @inline(__always)
     static func bounded(_ text: String) -> String {
-        text.utf8.count <= stringBytesMax ? text : cut(text)
+        text.utf8.count <= maxStringBytes ? text : cut(text)
     }
 
     @inline(never)
@@ -25,7 +25,7 @@ package enum WireSize {
         var size = 0
         let kept = text.unicodeScalars.prefix { scalar in
             size += UTF8.width(scalar)
-            return size <= stringBytesMax
+            return size <= maxStringBytes
         }
         return String(kept)
     }
@@ -43,7 +43,9 @@ package enum WireSize {
     }
 
     @inline(never)
-    package static func bytes(_ value: ByteSlice, _ flexible: Bool) -> Int { length(value.count, flexible) + value.count }
+    package static func bytes(_ value: ByteSlice, _ flexible: Bool) -> Int {
+        length(value.count, flexible: flexible) + value.count
+    }
 
     @inline(never)
     package static func nullableBytes(_ value: ByteSlice?, _ flexible: Bool, nullable: Bool = true) -> Int {
@@ -54,11 +56,11 @@ package enum WireSize {
     package static func records(_ value: RecordsField, _ flexible: Bool) -> Int {
         if value.isNone { return flexible ? 1 : 4 }
         let count = value.count
-        return length(count, flexible) + count
+        return length(count, flexible: flexible) + count
     }
 
     package static func array<Element: WireValue>(_ elements: [Element], _ flexible: Bool) -> Int {
-        var size = length(elements.count, flexible)
+        var size = length(elements.count, flexible: flexible)
         for element in elements { size += element.size(flexible) }
         return size
     }
@@ -71,7 +73,7 @@ package enum WireSize {
     }
 
     package static func structs<Element: WireStruct>(_ elements: [Element], _ version: Int16, _ flexible: Bool) -> Int {
-        var size = length(elements.count, flexible)
+        var size = length(elements.count, flexible: flexible)
         // A span, since an iterator copies each element.
         let span = elements.span
         for index in span.indices { size += span[index].encodedSize(version: version) }
@@ -85,7 +87,9 @@ package enum WireSize {
         return flexible ? 1 : 4
     }
 
-    package static func nullableStruct<Value: WireStruct>(_ value: Value?, _ version: Int16, nullable: Bool = true) -> Int {
+    package static func nullableStruct<Value: WireStruct>(_ value: Value?, _ version: Int16, nullable: Bool = true)
+        -> Int
+    {
         if let value { return (nullable ? 1 : 0) + value.encodedSize(version: version) }
         return nullable ? 1 : Value().encodedSize(version: version)
     }

@@ -7,28 +7,30 @@ package import Bytes
 package protocol WireValue: Dumpable, Sendable, Equatable {
     /// The least number of bytes of a value.
     static var minimumSize: Int { get }
-    static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Self
-    func write(_ writer: inout ByteWriter, _ flexible: Bool)
+    static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError) -> Self
+    func write(_ writer: inout ByteWriter, flexible: Bool)
     func size(_ flexible: Bool) -> Int
 }
 
 /// A value that can be null. `nullable` is false in versions in which the field cannot be null.
 package protocol NullableWireValue: WireValue {
     static func readNullable(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString, nullable: Bool
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString, nullable: Bool
     ) throws(DecodeError) -> Self?
-    static func writeNullable(_ value: Self?, _ writer: inout ByteWriter, _ flexible: Bool, nullable: Bool)
+    static func writeNullable(_ value: Self?, writer: inout ByteWriter, flexible: Bool, nullable: Bool)
     static func sizeOfNull(_ flexible: Bool) -> Int
 }
 
 extension WireValue where Self: FixedWidthInteger & BitwiseCopyable {
     package static var minimumSize: Int { bitWidth / 8 }
 
-    package static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Self {
+    package static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError)
+        -> Self
+    {
         try reader.readInteger(Self.self, field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeInteger(self) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeInteger(self) }
     package func size(_ flexible: Bool) -> Int { Self.bitWidth / 8 }
 }
 
@@ -42,33 +44,39 @@ extension Int64: WireValue {}
 extension Bool: WireValue {
     package static var minimumSize: Int { 1 }
 
-    package static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Bool {
+    package static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError)
+        -> Bool
+    {
         try reader.readBool(field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeBool(self) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeBool(self) }
     package func size(_ flexible: Bool) -> Int { 1 }
 }
 
 extension Double: WireValue {
     package static var minimumSize: Int { 8 }
 
-    package static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Double {
+    package static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError)
+        -> Double
+    {
         try reader.readDouble(field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeDouble(self) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeDouble(self) }
     package func size(_ flexible: Bool) -> Int { 8 }
 }
 
 extension Uuid: WireValue {
     package static var minimumSize: Int { 16 }
 
-    package static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Uuid {
+    package static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError)
+        -> Uuid
+    {
         try reader.readUuid(field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeUuid(self) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeUuid(self) }
     package func size(_ flexible: Bool) -> Int { 16 }
 }
 
@@ -76,32 +84,34 @@ extension ErrorCode: WireValue {
     package static var minimumSize: Int { 2 }
 
     package static func read(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString
     ) throws(DecodeError) -> ErrorCode {
         ErrorCode(rawValue: try reader.readInteger(Int16.self, field))
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeErrorCode(rawValue) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeErrorCode(rawValue) }
     package func size(_ flexible: Bool) -> Int { 2 }
 }
 
 extension String: NullableWireValue {
     package static var minimumSize: Int { 1 }
 
-    package static func read(_ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString) throws(DecodeError) -> String {
+    package static func read(_ reader: inout ByteReader, flexible: Bool, field: StaticString) throws(DecodeError)
+        -> String
+    {
         try reader.readString(flexible, field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeString(self, flexible) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeString(self, flexible) }
     package func size(_ flexible: Bool) -> Int { WireSize.string(self, flexible) }
 
     package static func readNullable(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString, nullable: Bool
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString, nullable: Bool
     ) throws(DecodeError) -> String? {
         try reader.readNullableString(flexible, field, nullable: nullable)
     }
 
-    package static func writeNullable(_ value: String?, _ writer: inout ByteWriter, _ flexible: Bool, nullable: Bool) {
+    package static func writeNullable(_ value: String?, writer: inout ByteWriter, flexible: Bool, nullable: Bool) {
         writer.writeNullableString(value, flexible, nullable: nullable)
     }
 
@@ -112,21 +122,21 @@ extension ByteSlice: NullableWireValue {
     package static var minimumSize: Int { 1 }
 
     package static func read(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString
     ) throws(DecodeError) -> ByteSlice {
         try reader.readBytes(flexible, field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeBytes(self, flexible) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeBytes(self, flexible) }
     package func size(_ flexible: Bool) -> Int { WireSize.bytes(self, flexible) }
 
     package static func readNullable(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString, nullable: Bool
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString, nullable: Bool
     ) throws(DecodeError) -> ByteSlice? {
         try reader.readNullableBytes(flexible, field, nullable: nullable)
     }
 
-    package static func writeNullable(_ value: ByteSlice?, _ writer: inout ByteWriter, _ flexible: Bool, nullable: Bool) {
+    package static func writeNullable(_ value: ByteSlice?, writer: inout ByteWriter, flexible: Bool, nullable: Bool) {
         writer.writeNullableBytes(value, flexible, nullable: nullable)
     }
 
@@ -137,21 +147,21 @@ extension Array: WireValue, NullableWireValue where Element: WireValue {
     package static var minimumSize: Int { 1 }
 
     package static func read(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString
     ) throws(DecodeError) -> [Element] {
         try reader.readArray(Element.self, flexible, field)
     }
 
-    package func write(_ writer: inout ByteWriter, _ flexible: Bool) { writer.writeArray(self, flexible) }
+    package func write(_ writer: inout ByteWriter, flexible: Bool) { writer.writeArray(self, flexible) }
     package func size(_ flexible: Bool) -> Int { WireSize.array(self, flexible) }
 
     package static func readNullable(
-        _ reader: inout ByteReader, _ flexible: Bool, _ field: StaticString, nullable: Bool
+        _ reader: inout ByteReader, flexible: Bool, field: StaticString, nullable: Bool
     ) throws(DecodeError) -> [Element]? {
         try reader.readNullableArray(Element.self, flexible, field, nullable: nullable)
     }
 
-    package static func writeNullable(_ value: [Element]?, _ writer: inout ByteWriter, _ flexible: Bool, nullable: Bool) {
+    package static func writeNullable(_ value: [Element]?, writer: inout ByteWriter, flexible: Bool, nullable: Bool) {
         writer.writeNullableArray(value, flexible, nullable: nullable)
     }
 

@@ -1,4 +1,4 @@
-// Dumping the fields of a walked struct, and comparing two of them.
+// Field visitors that dump and compare `WalkedStruct` values.
 
 import Bytes
 
@@ -10,39 +10,41 @@ struct FieldDumper: FieldVisitor {
     init(_ version: Int16) { self.version = version }
 
     /// The JSON form writes the names with a small first letter.
-    private mutating func add(_ field: StaticString, _ value: FieldValue) {
+    private mutating func add(_ field: StaticString, value: FieldValue) {
         let name = "\(field)"
-        dump.add(name.prefix(1).lowercased() + name.dropFirst(), value)
+        dump.add(name.prefix(1).lowercased() + name.dropFirst(), value: value)
     }
 
     private func object(_ value: some WireStruct) -> FieldValue { .object(value.dump(version: version)) }
 
     mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString) {
-        add(field, value.dumped(version))
+        add(field, value: value.dumped(version))
     }
 
     mutating func nullableValue<Value: NullableWireValue>(
         _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString
     ) {
-        add(field, value.dumped(version))
+        add(field, value: value.dumped(version))
     }
 
-    mutating func structure<Value: WireStruct>(_ value: inout Value, _ field: StaticString) { add(field, object(value)) }
+    mutating func structure<Value: WireStruct>(_ value: inout Value, _ field: StaticString) {
+        add(field, value: object(value))
+    }
 
     mutating func nullableStructure<Value: WireStruct>(_ value: inout Value?, _ nullable: Bool, _ field: StaticString) {
-        add(field, value.map(object) ?? .null)
+        add(field, value: value.map(object) ?? .null)
     }
 
     mutating func structures<Value: WireStruct>(
         _ values: inout [Value], _ flexible: Bool, _ minimum: Int, _ field: StaticString
     ) {
-        add(field, .array(values.map(object)))
+        add(field, value: .array(values.map(object)))
     }
 
     mutating func nullableStructures<Value: WireStruct>(
         _ values: inout [Value]?, _ flexible: Bool, _ nullable: Bool, _ minimum: Int, _ field: StaticString
     ) {
-        add(field, values.map { .array($0.map(object)) } ?? .null)
+        add(field, value: values.map { .array($0.map(object)) } ?? .null)
     }
 
     mutating func tags(_ tags: inout UnknownTags) {}
@@ -68,7 +70,9 @@ struct FieldComparer: FieldVisitor {
         other as? Value == value
     }
 
-    mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString) { visit(value) }
+    mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString) {
+        visit(value)
+    }
 
     mutating func nullableValue<Value: NullableWireValue>(
         _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString

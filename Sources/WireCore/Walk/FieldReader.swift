@@ -1,4 +1,4 @@
-// Reading the fields of a walked struct.
+// The field visitor that decodes a `WalkedStruct`.
 
 import Bytes
 
@@ -8,13 +8,13 @@ struct FieldReader: FieldVisitor {
     private(set) var error: DecodeError?
     private let version: Int16
 
-    init(_ reader: ByteReader, _ version: Int16) {
+    init(_ reader: ByteReader, version: Int16) {
         self.reader = reader
         self.version = version
     }
 
     private mutating func read<Value>(
-        _ value: inout Value, _ body: (inout ByteReader) throws(DecodeError) -> Value
+        _ value: inout Value, body: (inout ByteReader) throws(DecodeError) -> Value
     ) {
         guard error == nil else { return }
         do throws(DecodeError) {
@@ -25,14 +25,14 @@ struct FieldReader: FieldVisitor {
     }
 
     mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString) {
-        read(&value) { reader throws(DecodeError) in try Value.read(&reader, flexible, field) }
+        read(&value) { reader throws(DecodeError) in try Value.read(&reader, flexible: flexible, field: field) }
     }
 
     mutating func nullableValue<Value: NullableWireValue>(
         _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString
     ) {
         read(&value) { reader throws(DecodeError) in
-            try Value.readNullable(&reader, flexible, field, nullable: nullable)
+            try Value.readNullable(&reader, flexible: flexible, field: field, nullable: nullable)
         }
     }
 

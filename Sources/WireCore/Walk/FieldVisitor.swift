@@ -1,6 +1,6 @@
-// Reads, writes, measures, dumps and compares the structs of rare messages. Their generated code names each field once, in `walk`,
-// and a visitor does the work. That costs a call for each field, but much less machine code and compile time than the separate
-// functions that frequent messages have.
+// Reads, writes, measures, dumps and compares the structs of rare messages. Their generated code names each field once,
+// in `walk`, and a visitor does the work. That costs a call for each field, but much less machine code and compile time
+// than the separate functions that frequent messages have.
 
 package import Bytes
 
@@ -34,7 +34,7 @@ extension WalkedStruct {
     @_semantics("optimize.sil.specialize.generic.never")
     package init(from reader: inout ByteReader, version: Int16) throws(DecodeError) {
         self.init()
-        var fields = FieldReader(reader, version)
+        var fields = FieldReader(reader, version: version)
         walk(&fields, version, all: false)
         reader = fields.reader
         if let error = fields.error { throw error }
@@ -44,7 +44,7 @@ extension WalkedStruct {
     @_semantics("optimize.sil.specialize.generic.never")
     package func write(to writer: inout ByteWriter, version: Int16) {
         var copy = self
-        var fields = FieldWriter(writer, version)
+        var fields = FieldWriter(writer, version: version)
         copy.walk(&fields, version, all: false)
         writer = fields.finish()
     }
@@ -70,7 +70,8 @@ extension WalkedStruct {
     @inline(never)
     @_semantics("optimize.sil.specialize.generic.never")
     package static func == (left: Self, right: Self) -> Bool {
-        var (left, right) = (left, right)
+        var left = left
+        var right = right
         var fields = FieldComparer()
         left.walk(&fields, 0, all: true)
         fields.compare()

@@ -1,4 +1,4 @@
-// Writing the fields of a walked struct, and the exact size of what is written.
+// Field visitors that encode a `WalkedStruct` and compute its exact encoded size.
 
 import Bytes
 
@@ -7,7 +7,7 @@ struct FieldWriter: FieldVisitor, ~Copyable {
     private var writer: ByteWriter
     private let version: Int16
 
-    init(_ writer: consuming ByteWriter, _ version: Int16) {
+    init(_ writer: consuming ByteWriter, version: Int16) {
         self.writer = writer
         self.version = version
     }
@@ -16,13 +16,13 @@ struct FieldWriter: FieldVisitor, ~Copyable {
     consuming func finish() -> ByteWriter { writer }
 
     mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString) {
-        value.write(&writer, flexible)
+        value.write(&writer, flexible: flexible)
     }
 
     mutating func nullableValue<Value: NullableWireValue>(
         _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString
     ) {
-        Value.writeNullable(value, &writer, flexible, nullable: nullable)
+        Value.writeNullable(value, writer: &writer, flexible: flexible, nullable: nullable)
     }
 
     mutating func structure<Value: WireStruct>(_ value: inout Value, _ field: StaticString) {

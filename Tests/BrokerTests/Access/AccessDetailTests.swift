@@ -9,7 +9,8 @@ import WireProtocol
 @Suite struct AccessDetailTests {
     private static let anna = GuardedBroker.anna
 
-    /// Runs `body` with a broker that has the topic `t`, and with clients that may do everything and what the rules allow.
+    /// Runs `body` with a broker that has the topic `t`, and with clients that may do everything and what the rules
+    /// allow.
     private func withClients(
         _ rules: [AccessRule] = [], _ settings: [String: String] = [:],
         _ body: (TestBroker, _ admin: Peer, _ anna: Peer) throws -> Void
@@ -31,7 +32,7 @@ import WireProtocol
     }
 
     @Test func `the allowed part of a request is served`() throws {
-        let rules = [AccessRule(.allow, AccessDetailTests.anna, .write, .topic, "t")]
+        let rules = [AccessRule(.allow, principal: AccessDetailTests.anna, operation: .write, type: .topic, name: "t")]
         try withClients(rules) { _, admin, anna in
             var request = Peer.production(try batch(), to: "t")
             request.topicData += Peer.production(try batch(), to: "other").topicData
@@ -43,10 +44,18 @@ import WireProtocol
     }
 
     @Test func `a topic is created for a client that asks for it only with the right to create it`() throws {
-        let rules = ["seen", "made"].map { AccessRule(.allow, AccessDetailTests.anna, .describe, .topic, $0) }
-        try withClients(rules + [AccessRule(.allow, AccessDetailTests.anna, .create, .topic, "made")]) { _, _, anna in
+        let rules = ["seen", "made"].map {
+            AccessRule(.allow, principal: AccessDetailTests.anna, operation: .describe, type: .topic, name: $0)
+        }
+        try withClients(
+            rules + [
+                AccessRule(.allow, principal: AccessDetailTests.anna, operation: .create, type: .topic, name: "made")
+            ]
+        ) { _, _, anna in
             let request = MetadataRequest {
-                $0.topics = ["seen", "made", "hidden"].map { name in MetadataRequest.MetadataRequestTopic { $0.name = name } }
+                $0.topics = ["seen", "made", "hidden"].map { name in
+                    MetadataRequest.MetadataRequestTopic { $0.name = name }
+                }
             }
             let errors = Dictionary(
                 uniqueKeysWithValues: try anna.call(request, version: 12).topics.map { ($0.name ?? "", $0.errorCode) })
@@ -55,7 +64,10 @@ import WireProtocol
     }
 
     @Test func `who may not see configurations does not see that of a new topic`() throws {
-        try withClients([AccessRule(.allow, AccessDetailTests.anna, .create, .cluster, "kafka-cluster")]) { _, admin, anna in
+        try withClients([
+            AccessRule(
+                .allow, principal: AccessDetailTests.anna, operation: .create, type: .cluster, name: "kafka-cluster")
+        ]) { _, admin, anna in
             func create(_ peer: Peer, _ name: String) throws -> CreateTopicsResponse.CreatableTopicResult {
                 let topic = CreateTopicsRequest.CreatableTopic {
                     $0.name = name
@@ -75,8 +87,10 @@ import WireProtocol
     /// The bits are those of KIP-430: 1 << number of the operation.
     @Test func `the allowed operations are those of the client`() throws {
         let rules = [
-            AccessRule(.allow, AccessDetailTests.anna, .read, .topic, "t"),
-            AccessRule(.allow, AccessDetailTests.anna, .alterConfigs, .cluster, "kafka-cluster"),
+            AccessRule(.allow, principal: AccessDetailTests.anna, operation: .read, type: .topic, name: "t"),
+            AccessRule(
+                .allow, principal: AccessDetailTests.anna, operation: .alterConfigs, type: .cluster,
+                name: "kafka-cluster"),
         ]
         try withClients(rules) { _, admin, anna in
             let request = MetadataRequest {
@@ -88,22 +102,33 @@ import WireProtocol
             #expect(found.topics[0].topicAuthorizedOperations == 1 << 3 | 1 << 8)
             // Only those who may describe the cluster learn what they may do to it.
             #expect(found.clusterAuthorizedOperations == 0)
-            try admin.allow([AccessRule(.allow, AccessDetailTests.anna, .describe, .cluster, "kafka-cluster")])
+            try admin.allow([
+                AccessRule(
+                    .allow, principal: AccessDetailTests.anna, operation: .describe, type: .cluster,
+                    name: "kafka-cluster")
+            ])
             #expect(try anna.call(request, version: 10).clusterAuthorizedOperations == 1 << 8 | 1 << 10 | 1 << 11)
         }
     }
 
     @Test func `a topic that may not be created is refused in the words of Kafka`() throws {
         try withClients { _, _, anna in
-            let topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = ("x", 1, 1) }
-            let result = try #require(try anna.call(CreateTopicsRequest { $0.topics = [topic] }, version: 7).topics.first)
+            let topic = CreateTopicsRequest.CreatableTopic {
+                $0.name = "x"
+                $0.numPartitions = 1
+                $0.replicationFactor = 1
+            }
+            let result = try #require(
+                try anna.call(CreateTopicsRequest { $0.topics = [topic] }, version: 7).topics.first)
             #expect(result.errorCode == .topicAuthorizationFailed && result.errorMessage == "Authorization failed.")
         }
     }
 
     @Test(arguments: [("127.0.0.0/8", ErrorCode.none), ("10.0.0.0/8", .topicAuthorizationFailed)])
     func `a rule can be for a network`(host: String, code: ErrorCode) throws {
-        try withClients([AccessRule(.allow, AccessDetailTests.anna, .read, .topic, "t", host: host)]) { _, _, anna in
+        try withClients([
+            AccessRule(.allow, principal: AccessDetailTests.anna, operation: .read, type: .topic, name: "t", host: host)
+        ]) { _, _, anna in
             let found = try anna.fetch("t", from: 0, sessionId: 0, epoch: -1, version: 12).responses[0].partitions[0]
             #expect(found.errorCode == code)
         }
@@ -112,7 +137,8 @@ import WireProtocol
     @Test func `a network that does not exist is refused`() throws {
         try withClients { _, admin, _ in
             let rules = ["10.0.0.0/33", "all/8", "10.0.0.0/"].map {
-                AccessRule(.allow, AccessDetailTests.anna, .read, .topic, "t", host: $0)
+                AccessRule(
+                    .allow, principal: AccessDetailTests.anna, operation: .read, type: .topic, name: "t", host: $0)
             }
             let results = try admin.call(CreateAclsRequest { $0.creations = rules.map(\.creation) }, version: 3).results
             #expect(results.map(\.errorCode) == [.invalidRequest, .invalidRequest, .invalidRequest])
@@ -120,9 +146,14 @@ import WireProtocol
     }
 
     @Test func `who has asked for a token in another name sees it`() throws {
-        try withClients([AccessRule(.allow, AccessDetailTests.anna, .createTokens, .user, "User:bob")]) { _, _, anna in
+        try withClients([
+            AccessRule(
+                .allow, principal: AccessDetailTests.anna, operation: .createTokens, type: .user, name: "User:bob")
+        ]) { _, _, anna in
             let request = CreateDelegationTokenRequest {
-                ($0.ownerPrincipalType, $0.ownerPrincipalName, $0.maxLifetimeMs) = ("User", "bob", -1)
+                $0.ownerPrincipalType = "User"
+                $0.ownerPrincipalName = "bob"
+                $0.maxLifetimeMs = -1
             }
             let token = try anna.call(request, version: 3)
             #expect(token.errorCode == .none)
@@ -132,7 +163,9 @@ import WireProtocol
     }
 
     @Test func `a fetch session ends for a topic whose right is lost`() throws {
-        try withClients([AccessRule(.allow, AccessDetailTests.anna, .read, .topic, "t")]) { _, admin, anna in
+        try withClients([
+            AccessRule(.allow, principal: AccessDetailTests.anna, operation: .read, type: .topic, name: "t")
+        ]) { _, admin, anna in
             _ = try admin.produce(batch(), to: "t")
             let first = try anna.fetch("t", from: 0, sessionId: 0, epoch: 0, version: 12)
             #expect(first.sessionId != 0 && first.responses[0].partitions[0].errorCode == .none)
@@ -159,7 +192,9 @@ import WireProtocol
             ]
         }
         var frame: [UInt8] = []
-        for case .bytes(let slice) in request.frame(version: 7, correlationId: 3, clientId: nil) { frame += slice.array }
+        for case .bytes(let slice) in request.frame(version: 7, correlationId: 3, clientId: nil) {
+            frame += slice.array
+        }
         var writer = ByteWriter(capacity: 64)
         writer.writeInteger(Int16(0))
         DefaultPrincipalData {
@@ -176,7 +211,10 @@ import WireProtocol
     }
 
     @Test func `a broker may forward requests only with the right of a node, and the client needs its own`() throws {
-        try withClients([AccessRule(.allow, AccessDetailTests.anna, .create, .cluster, "kafka-cluster")]) { broker, _, _ in
+        try withClients([
+            AccessRule(
+                .allow, principal: AccessDetailTests.anna, operation: .create, type: .cluster, name: "kafka-cluster")
+        ]) { broker, _, _ in
             let refused = try forward(broker, as: "anna", for: "admin")
             #expect(refused.errorCode == .clusterAuthorizationFailed && refused.responseData == nil)
             for (client, code) in [("anna", ErrorCode.none), ("eve", .topicAuthorizationFailed)] {

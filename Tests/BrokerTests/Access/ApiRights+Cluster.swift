@@ -35,7 +35,8 @@ extension ApiRights {
         }
     }
 
-    private static func increment(_ type: Int8, _ name: String, deadLetters topic: String? = nil) -> IncrementalAlterConfigsRequest
+    private static func increment(_ type: Int8, _ name: String, deadLetters topic: String? = nil)
+        -> IncrementalAlterConfigsRequest
     {
         IncrementalAlterConfigsRequest {
             $0.validateOnly = true
@@ -90,7 +91,9 @@ extension ApiRights {
     private static let nobody: Int32 = 99
 
     static let cluster = [
-        ApiRights(.controller, needs: { _ in [[.cluster(.alter)]] }) { _ in DescribeClusterRequest { $0.endpointType = 2 } },
+        ApiRights(.controller, needs: { _ in [[.cluster(.alter)]] }) { _ in
+            DescribeClusterRequest { $0.endpointType = 2 }
+        },
         ApiRights(needs: { _ in [[.cluster(.describe)]] }) { _ in
             DescribeQuorumRequest {
                 let partition = DescribeQuorumRequest.PartitionData()
@@ -104,7 +107,8 @@ extension ApiRights {
         },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in UpdateFeaturesRequest { $0.validateOnly = true } },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in UnregisterBrokerRequest { $0.brokerId = nobody } },
-        ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in UnregisterControllerRequest { $0.controllerId = nobody } },
+        ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in UnregisterControllerRequest { $0.controllerId = nobody }
+        },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in
             AddRaftVoterRequest {
                 $0.clusterId = "another"
@@ -125,13 +129,18 @@ extension ApiRights {
         ApiRights(needs: { _ in [[.cluster(.describe)]] }) { _ in AccessFilter().request },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { names in
             CreateAclsRequest {
-                $0.creations = [AccessRule(.deny, Principal(user: "eve"), .read, .topic, names.topic).creation]
+                $0.creations = [
+                    AccessRule(
+                        .deny, principal: Principal(user: "eve"), operation: .read, type: .topic, name: names.topic
+                    ).creation
+                ]
             }
         },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in
             DeleteAclsRequest { $0.filters = [AccessFilter(principal: Principal(user: "nobody")).deletion] }
         },
-        ApiRights(needs: { _ in [[.cluster(.describe)]] }) { _ in DescribeUserScramCredentialsRequest { $0.users = nil } },
+        ApiRights(needs: { _ in [[.cluster(.describe)]] }) { _ in DescribeUserScramCredentialsRequest { $0.users = nil }
+        },
         ApiRights(needs: { _ in [[.cluster(.alter)]] }) { _ in
             AlterUserScramCredentialsRequest {
                 $0.deletions = [
@@ -144,7 +153,9 @@ extension ApiRights {
         },
         ApiRights(
             .broker,
-            needs: { _ in [[Right(.createTokens, Resource(.user, "User:carol"), .delegationTokenAuthorizationFailed)]] }
+            needs: { _ in
+                [[Right(.createTokens, Resource(.user, name: "User:carol"), .delegationTokenAuthorizationFailed)]]
+            }
         ) { _ in
             CreateDelegationTokenRequest {
                 // Whoever has asked for a token sees it, and nobody shall see those of admin.
@@ -154,7 +165,7 @@ extension ApiRights {
             }
         },
         ApiRights(
-            .broker, needs: { _ in [[Right(.describeTokens, Resource(.user, "User:admin"), .none)]] },
+            .broker, needs: { _ in [[Right(.describeTokens, Resource(.user, name: "User:admin"), .none)]] },
             answer: .silence(hides: "admin")
         ) { _ in DescribeDelegationTokenRequest { $0.owners = nil } },
         // A controller has nobody's tokens to show or to make for others but by a broker.
@@ -171,10 +182,14 @@ extension ApiRights {
     /// Each names another cluster, a node that does not exist, or nothing.
     static let nodes = [
         node(VoteRequest { $0.clusterId = "another" }), node(BeginQuorumEpochRequest { $0.clusterId = "another" }),
-        node(EndQuorumEpochRequest { $0.clusterId = "another" }), node(FetchSnapshotRequest { $0.clusterId = "another" }),
+        node(EndQuorumEpochRequest { $0.clusterId = "another" }),
+        node(FetchSnapshotRequest { $0.clusterId = "another" }),
         node(UpdateRaftVoterRequest { $0.clusterId = "another" }), node(EnvelopeRequest()),
-        node(BrokerRegistrationRequest { $0.clusterId = "another" }), node(BrokerHeartbeatRequest { $0.brokerId = nobody }),
-        node(ControllerRegistrationRequest { $0.controllerId = nobody }), node(AllocateProducerIdsRequest { $0.brokerId = nobody }),
-        node(AssignReplicasToDirsRequest { $0.brokerId = nobody }), node(AlterPartitionRequest { $0.brokerId = nobody }),
+        node(BrokerRegistrationRequest { $0.clusterId = "another" }),
+        node(BrokerHeartbeatRequest { $0.brokerId = nobody }),
+        node(ControllerRegistrationRequest { $0.controllerId = nobody }),
+        node(AllocateProducerIdsRequest { $0.brokerId = nobody }),
+        node(AssignReplicasToDirsRequest { $0.brokerId = nobody }),
+        node(AlterPartitionRequest { $0.brokerId = nobody }),
     ]
 }

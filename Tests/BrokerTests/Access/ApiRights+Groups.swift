@@ -6,15 +6,19 @@ import Bytes
 import WireProtocol
 
 extension ApiRights {
-    private static func groupRequest<Request: RequestMessage>(_ request: @escaping @Sendable (Names) -> Request) -> ApiRights {
+    private static func groupRequest<Request: RequestMessage>(_ request: @escaping @Sendable (Names) -> Request)
+        -> ApiRights
+    {
         ApiRights(needs: { [[.group(.read, $0)]] }, request)
     }
 
     static let groups =
         members + offsets + [
-            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in FindCoordinatorRequest { $0.coordinatorKeys = [names.group] }
+            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in
+                FindCoordinatorRequest { $0.coordinatorKeys = [names.group] }
             },
-            ApiRights(version: 3, needs: { [[.group(.describe, $0)]] }) { names in FindCoordinatorRequest { $0.key = names.group }
+            ApiRights(version: 3, needs: { [[.group(.describe, $0)]] }) { names in
+                FindCoordinatorRequest { $0.key = names.group }
             },
             ApiRights(needs: { [[.id(.describe, $0)]] }) { names in
                 FindCoordinatorRequest {
@@ -22,8 +26,11 @@ extension ApiRights {
                     $0.coordinatorKeys = [names.id]
                 }
             },
-            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in DescribeGroupsRequest { $0.groups = [names.group] } },
-            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in ConsumerGroupDescribeRequest { $0.groupIds = [names.group] }
+            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in
+                DescribeGroupsRequest { $0.groups = [names.group] }
+            },
+            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in
+                ConsumerGroupDescribeRequest { $0.groupIds = [names.group] }
             },
             ApiRights(
                 needs: { [[.group(.describe, $0)], [.cluster(.describe)]] }, answer: .silence(hides: Names.known.group)
@@ -120,9 +127,12 @@ extension ApiRights {
     private static let offsets = [
         ApiRights(version: 9, needs: { [[.group(.read, $0), .topic(.read, $0)]] }) { commit($0) },
         ApiRights(version: 9, needs: { [[.group(.describe, $0), .topic(.describe, $0)]] }) { fetchOffsets($0) },
-        ApiRights(version: 7, needs: { [[.group(.describe, $0), .topic(.describe, $0)]] }) { fetchOffsetsOfOneGroup($0) },
+        ApiRights(version: 7, needs: { [[.group(.describe, $0), .topic(.describe, $0)]] }) {
+            fetchOffsetsOfOneGroup($0)
+        },
         ApiRights(
-            version: 9, needs: { [[.group(.describe, $0), .topic(.describe, $0)]] }, answer: .silence(hides: Names.known.topic)
+            version: 9, needs: { [[.group(.describe, $0), .topic(.describe, $0)]] },
+            answer: .silence(hides: Names.known.topic)
         ) { fetchOffsets($0, ofAllTopics: true) },
         ApiRights(needs: { [[.group(.delete, $0), .topic(.read, $0)]] }) { names in
             OffsetDeleteRequest {

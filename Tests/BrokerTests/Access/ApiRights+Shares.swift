@@ -16,7 +16,9 @@ extension ApiRights {
                     $0.subscribedTopicNames = [names.topic]
                 }
             },
-            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in ShareGroupDescribeRequest { $0.groupIds = [names.group] } },
+            ApiRights(needs: { [[.group(.describe, $0)]] }) { names in
+                ShareGroupDescribeRequest { $0.groupIds = [names.group] }
+            },
             ApiRights(needs: { [[.group(.describe, $0), .topic(.describe, $0)]] }) { names in
                 DescribeShareGroupOffsetsRequest {
                     $0.groups = [
@@ -46,7 +48,11 @@ extension ApiRights {
             ApiRights(needs: { [[.group(.delete, $0), .topic(.read, $0)]] }) { names in
                 DeleteShareGroupOffsetsRequest {
                     $0.groupId = names.group
-                    $0.topics = [DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic { $0.topicName = names.topic }]
+                    $0.topics = [
+                        DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic {
+                            $0.topicName = names.topic
+                        }
+                    ]
                 }
             },
         ]
@@ -58,7 +64,8 @@ extension ApiRights {
         _ request: @escaping @Sendable (Names) -> Request
     ) -> ApiRights {
         ApiRights(
-            needs: { _ in [[.cluster(.clusterAction)]] }, answer: .silence(hides: ErrorCode.notCoordinator.message), request)
+            needs: { _ in [[.cluster(.clusterAction)]] }, answer: .silence(hides: ErrorCode.notCoordinator.message),
+            request)
     }
 
     private static let shareStates = [
@@ -76,7 +83,9 @@ extension ApiRights {
             ReadShareGroupStateRequest {
                 $0.groupId = names.group
                 $0.topics = [
-                    ReadShareGroupStateRequest.ReadStateData { $0.partitions = [ReadShareGroupStateRequest.PartitionData()] }
+                    ReadShareGroupStateRequest.ReadStateData {
+                        $0.partitions = [ReadShareGroupStateRequest.PartitionData()]
+                    }
                 ]
             }
         },
@@ -84,7 +93,9 @@ extension ApiRights {
             WriteShareGroupStateRequest {
                 $0.groupId = names.group
                 $0.topics = [
-                    WriteShareGroupStateRequest.WriteStateData { $0.partitions = [WriteShareGroupStateRequest.PartitionData()] }
+                    WriteShareGroupStateRequest.WriteStateData {
+                        $0.partitions = [WriteShareGroupStateRequest.PartitionData()]
+                    }
                 ]
             }
         },
@@ -92,7 +103,9 @@ extension ApiRights {
             DeleteShareGroupStateRequest {
                 $0.groupId = names.group
                 $0.topics = [
-                    DeleteShareGroupStateRequest.DeleteStateData { $0.partitions = [DeleteShareGroupStateRequest.PartitionData()] }
+                    DeleteShareGroupStateRequest.DeleteStateData {
+                        $0.partitions = [DeleteShareGroupStateRequest.PartitionData()]
+                    }
                 ]
             }
         },

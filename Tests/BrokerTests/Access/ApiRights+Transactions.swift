@@ -48,7 +48,9 @@ extension ApiRights {
                 $0.topics = [
                     TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic {
                         $0.name = names.topic
-                        $0.partitions = [TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition { $0.committedOffset = 1 }]
+                        $0.partitions = [
+                            TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition { $0.committedOffset = 1 }
+                        ]
                     }
                 ]
             }
@@ -68,7 +70,11 @@ extension ApiRights {
                 ]
             }
         },
-        ApiRights(needs: { [[.id(.describe, $0)]] }) { names in DescribeTransactionsRequest { $0.transactionalIds = [names.id] } },
-        ApiRights(needs: { [[.id(.describe, $0)]] }, answer: .silence(hides: Names.known.id)) { _ in ListTransactionsRequest() },
+        ApiRights(needs: { [[.id(.describe, $0)]] }) { names in
+            DescribeTransactionsRequest { $0.transactionalIds = [names.id] }
+        },
+        ApiRights(needs: { [[.id(.describe, $0)]] }, answer: .silence(hides: Names.known.id)) { _ in
+            ListTransactionsRequest()
+        },
     ]
 }

@@ -13,17 +13,21 @@ struct Right {
     var refusal: ErrorCode
 
     init(_ operation: AccessOperation, _ resource: Resource, _ refusal: ErrorCode) {
-        (self.operation, self.resource, self.refusal) = (operation, resource, refusal)
+        self.operation = operation
+        self.resource = resource
+        self.refusal = refusal
     }
 
-    static func topic(_ operation: AccessOperation, _ names: Names, _ refusal: ErrorCode = .topicAuthorizationFailed) -> Right {
-        Right(operation, Resource(.topic, names.topic), refusal)
+    static func topic(_ operation: AccessOperation, _ names: Names, _ refusal: ErrorCode = .topicAuthorizationFailed)
+        -> Right
+    {
+        Right(operation, Resource(.topic, name: names.topic), refusal)
     }
     static func group(_ operation: AccessOperation, _ names: Names) -> Right {
-        Right(operation, Resource(.group, names.group), .groupAuthorizationFailed)
+        Right(operation, Resource(.group, name: names.group), .groupAuthorizationFailed)
     }
     static func id(_ operation: AccessOperation, _ names: Names) -> Right {
-        Right(operation, Resource(.transactionalId, names.id), .transactionalIdAuthorizationFailed)
+        Right(operation, Resource(.transactionalId, name: names.id), .transactionalIdAuthorizationFailed)
     }
     static func cluster(_ operation: AccessOperation, _ refusal: ErrorCode = .clusterAuthorizationFailed) -> Right {
         Right(operation, .cluster, refusal)
@@ -36,7 +40,11 @@ struct Names {
     let group: String
     let id: String
 
-    private init(_ word: String) { (topic, group, id) = ("topic-\(word)", "group-\(word)", "id-\(word)") }
+    private init(_ word: String) {
+        topic = "topic-\(word)"
+        group = "group-\(word)"
+        id = "id-\(word)"
+    }
 
     /// A topic with a record, a group that has committed an offset for it, and a producer.
     static let known = Names("known")
@@ -70,8 +78,11 @@ struct ApiRights: Sendable {
         answer: Answer = .error, allowedNames: Names = .known, _ request: @escaping @Sendable (Names) -> Request
     ) {
         key = Request.apiKey
-        (self.listener, self.version, self.needs) = (listener, version, needs)
-        (self.answer, self.allowedNames) = (answer, allowedNames)
+        self.listener = listener
+        self.version = version
+        self.needs = needs
+        self.answer = answer
+        self.allowedNames = allowedNames
         exchange = { peer, names, version in try peer.exchange(request(names), version: version) }
     }
 
@@ -132,7 +143,8 @@ struct ApiRights: Sendable {
                 ]
             }
         },
-        ApiRights(needs: { [[.topic(.describe, $0)], [.cluster(.clusterAction, .topicAuthorizationFailed)]] }) { names in
+        ApiRights(needs: { [[.topic(.describe, $0)], [.cluster(.clusterAction, .topicAuthorizationFailed)]] }) {
+            names in
             OffsetForLeaderEpochRequest {
                 $0.topics = [
                     OffsetForLeaderEpochRequest.OffsetForLeaderTopic {
@@ -184,7 +196,9 @@ struct ApiRights: Sendable {
             MetadataRequest { $0.topics = nil }
         },
         ApiRights(needs: { [[.topic(.describe, $0)]] }) { names in
-            DescribeTopicPartitionsRequest { $0.topics = [DescribeTopicPartitionsRequest.TopicRequest { $0.name = names.topic }] }
+            DescribeTopicPartitionsRequest {
+                $0.topics = [DescribeTopicPartitionsRequest.TopicRequest { $0.name = names.topic }]
+            }
         },
         ApiRights(needs: { [[.topic(.describe, $0)]] }, answer: .silence(hides: Names.known.topic)) { _ in
             DescribeTopicPartitionsRequest()
@@ -202,7 +216,8 @@ struct ApiRights: Sendable {
             }
         },
         ApiRights(
-            version: 5, needs: { [[.topic(.delete, $0)], [.cluster(.delete, .topicAuthorizationFailed)]] }, allowedNames: .ghost
+            version: 5, needs: { [[.topic(.delete, $0)], [.cluster(.delete, .topicAuthorizationFailed)]] },
+            allowedNames: .ghost
         ) { names in
             DeleteTopicsRequest { $0.topicNames = [names.topic] }
         },

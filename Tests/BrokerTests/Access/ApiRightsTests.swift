@@ -22,11 +22,14 @@ import WireProtocol
         let latest: [ApiKey: Int16]
 
         init(_ kind: ListenerKinds, _ port: UInt16, admin: Peer) throws {
-            (self.kind, self.admin) = (kind, admin)
+            self.kind = kind
+            self.admin = admin
             anna = try Peer(port: port, as: "anna")
             let versions = try anna.call(ApiVersionsRequest(), version: 0).apiKeys
             latest = Dictionary(
-                uniqueKeysWithValues: versions.compactMap { entry in ApiKey(rawValue: entry.apiKey).map { ($0, entry.maxVersion) } }
+                uniqueKeysWithValues: versions.compactMap { entry in
+                    ApiKey(rawValue: entry.apiKey).map { ($0, entry.maxVersion) }
+                }
             )
         }
     }
@@ -36,7 +39,8 @@ import WireProtocol
             let admin = try Peer(port: broker.clientPort, as: "admin")
             try prepare(admin)
             let listeners = [
-                try Listener(.controller, broker.port, admin: admin), try Listener(.broker, broker.clientPort, admin: admin),
+                try Listener(.controller, broker.port, admin: admin),
+                try Listener(.broker, broker.clientPort, admin: admin),
             ]
             for listener in listeners {
                 for (key, version) in listener.latest.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
@@ -102,7 +106,8 @@ import WireProtocol
                     isRefused(found, line, version, set[missing]),
                     "\(what) without \(set[missing]): \(errors(found, line, version))")
                 let fields = try? readResponse(found, line.key, version).fields
-                #expect(fields?.hasSilentError != true, "\(what) without \(set[missing]): the error has an empty message")
+                #expect(
+                    fields?.hasSilentError != true, "\(what) without \(set[missing]): the error has an empty message")
             }
             let found = try response(line, listener, version, with: set)
             #expect(isServed(found, line, version), "\(what) with \(set): \(errors(found, line, version))")
@@ -110,9 +115,15 @@ import WireProtocol
         if sets.isEmpty { #expect(isServed(known, line, version), "\(what): \(errors(known, line, version))") }
     }
 
-    private func response(_ line: ApiRights, _ listener: Listener, _ version: Int16, with rights: [Right]) throws -> ByteSlice {
+    private func response(_ line: ApiRights, _ listener: Listener, _ version: Int16, with rights: [Right]) throws
+        -> ByteSlice
+    {
         try listener.admin.allow(
-            rights.map { AccessRule(.allow, GuardedBroker.anna, $0.operation, $0.resource.type, $0.resource.name) })
+            rights.map {
+                AccessRule(
+                    .allow, principal: GuardedBroker.anna, operation: $0.operation, type: $0.resource.type,
+                    name: $0.resource.name)
+            })
         let response = try line.exchange(listener.anna, line.allowedNames, version)
         try listener.admin.deleteAllRules()
         return response
@@ -151,7 +162,8 @@ extension FieldDump {
         return entries.contains { entry in
             switch entry.value {
             case .text(let text): isError && entry.name == "errorMessage" && text.isEmpty
-            case .array(let elements): elements.contains { if case .object(let inner) = $0 { inner.hasSilentError } else { false } }
+            case .array(let elements):
+                elements.contains { if case .object(let inner) = $0 { inner.hasSilentError } else { false } }
             default: false
             }
         }

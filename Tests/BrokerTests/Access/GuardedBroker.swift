@@ -17,9 +17,11 @@ enum GuardedBroker {
         "listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
         "inter.broker.listener.name": "CLIENTS", "sasl.enabled.mechanisms": "PLAIN",
         "sasl.mechanism.inter.broker.protocol": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN",
-        "listener.name.clients.plain.sasl.jaas.config": logins, "listener.name.controller.plain.sasl.jaas.config": logins,
+        "listener.name.clients.plain.sasl.jaas.config": logins,
+        "listener.name.controller.plain.sasl.jaas.config": logins,
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin",
-        "delegation.token.secret.key": "secret", "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1",
+        "delegation.token.secret.key": "secret", "group.initial.rebalance.delay.ms": "0",
+        "offsets.topic.num.partitions": "1",
         "transaction.state.log.num.partitions": "1", "transaction.state.log.min.isr": "1",
     ]
 }
@@ -49,6 +51,8 @@ extension Peer {
 
     func deleteAllRules() throws {
         let results = try call(DeleteAclsRequest { $0.filters = [AccessFilter().deletion] }, version: 3).filterResults
-        guard results.allSatisfy({ $0.errorCode == .none }) else { throw TestFailure("no rules were deleted: \(results)") }
+        guard results.allSatisfy({ $0.errorCode == .none }) else {
+            throw TestFailure("no rules were deleted: \(results)")
+        }
     }
 }

@@ -34,7 +34,8 @@ extension Groundwork {
         case .listConfigResources: try configureMetrics(exchange)
         case .describeAcls: try make(AccessRule.rules(try exchange.response(DescribeAclsResponse.self)))
         case .deleteAcls: try make(AccessRule.rules(try exchange.response(DeleteAclsResponse.self)))
-        case .describeClientQuotas: try makeQuotas(try exchange.response(DescribeClientQuotasResponse.self).entries ?? [])
+        case .describeClientQuotas:
+            try makeQuotas(try exchange.response(DescribeClientQuotasResponse.self).entries ?? [])
         case .unregisterBroker where exchange.errors == [0]:
             _ = try controller.register(try exchange.request(UnregisterBrokerRequest.self).brokerId, in: broker.cluster)
         case .unregisterController where exchange.errors == [0]:
@@ -58,8 +59,8 @@ extension Groundwork {
         QuorumFollower(ReplicaKey(id: NodeId(4), directory: Uuid(high: 4, low: 4)), try controller)
     }
 
-    /// Opens the session that a fetch continues, up to the epoch in the request. If the response has records, the session
-    /// begins at the start of the log.
+    /// Opens the session that a fetch continues, up to the epoch in the request. If the response has records, the
+    /// session begins at the start of the log.
     private mutating func openSession(for exchange: Exchange, on peer: Peer) throws {
         let request = try exchange.request(FetchRequest.self)
         let answer = try exchange.response(FetchResponse.self)

@@ -1,5 +1,5 @@
-// Creates the groups that a single recorded request needs: with the member that sends it, with another member that has its
-// static id, during a rebalance, with the offsets in the response, or with a coordinator on another broker.
+// Creates the groups that a single recorded request needs: with the member that sends it, with another member that has
+// its static id, during a rebalance, with the offsets in the response, or with a coordinator on another broker.
 
 import Bytes
 import WireProtocol
@@ -56,8 +56,8 @@ extension Groundwork {
 
     // MARK: Members
 
-    /// Joins a member that has the id `recorded` in the exchange. The coordinator makes new ids from the client id or static
-    /// id.
+    /// Joins a member that has the id `recorded` in the exchange. The coordinator makes new ids from the client id or
+    /// static id.
     private mutating func join(
         _ group: String, as recorded: String = "", instance: String? = nil, topics: [String] = [],
         protocols: [String] = ["range"]
@@ -117,7 +117,8 @@ extension Groundwork {
     }
 
     /// Creates the member `id`, another member with its static id, or a member with an old epoch.
-    private mutating func beforeMember(_ group: String, _ id: String, _ instance: String?, _ errors: Set<Int64>) throws {
+    private mutating func beforeMember(_ group: String, _ id: String, _ instance: String?, _ errors: Set<Int64>) throws
+    {
         if !errors.isDisjoint(with: [Self.notCoordinator, 24, 30]) { return }
         if errors.contains(25) { return try join(group) }
         // Members of the consumer protocol have ids of 16 bytes in base 64.
@@ -223,7 +224,8 @@ extension Groundwork {
                 if group.groupState == "Empty" { try makeEmpty(group.groupId) }
             }
         case .consumerGroupDescribe:
-            for group in try exchange.response(ConsumerGroupDescribeResponse.self).groups where group.errorCode == .none {
+            for group in try exchange.response(ConsumerGroupDescribeResponse.self).groups where group.errorCode == .none
+            {
                 let member = group.members.first
                 try consume(
                     group.groupId, as: "member", instance: member?.instanceId, rack: member?.rackId,
@@ -269,7 +271,8 @@ extension Exchange {
         .joinGroup, .syncGroup, .heartbeat, .leaveGroup, .offsetCommit, .offsetFetch, .offsetDelete,
         .consumerGroupHeartbeat,
         .describeGroups, .consumerGroupDescribe, .deleteGroups, .listGroups, .findCoordinator,
-        .shareGroupHeartbeat, .shareGroupDescribe, .describeShareGroupOffsets, .alterShareGroupOffsets, .deleteShareGroupOffsets,
+        .shareGroupHeartbeat, .shareGroupDescribe, .describeShareGroupOffsets, .alterShareGroupOffsets,
+        .deleteShareGroupOffsets,
         .shareFetch, .streamsGroupHeartbeat, .streamsGroupDescribe,
     ]
 

@@ -1,4 +1,5 @@
-// Creates the share groups that recorded requests need: with a member that has partitions, or without members and with offsets.
+// Creates the share groups that recorded requests need: with a member that has partitions, or without members and with
+// offsets.
 
 import Basics
 import Bytes
@@ -42,7 +43,9 @@ extension Groundwork {
                 AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic {
                     $0.topicName = name
                     $0.partitions = (0..<Int32(clamping: topics.partitions[name] ?? 1)).map { index in
-                        AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestPartition { $0.partitionIndex = index }
+                        AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestPartition {
+                            $0.partitionIndex = index
+                        }
                     }
                 }
             ]
@@ -51,7 +54,8 @@ extension Groundwork {
         guard response.errorCode == .none else { throw TestFailure("cannot alter \(group): \(response.errorCode)") }
     }
 
-    /// A call that is left of an earlier exchange makes the broker create the topic again, with replicas on the other brokers.
+    /// A call that is left of an earlier exchange makes the broker create the topic again, with replicas on the other
+    /// brokers.
     private func makeStateTopic() throws {
         let name = "__share_group_state"
         for _ in 0..<100 {
@@ -79,7 +83,8 @@ extension Groundwork {
                 if group.members.isEmpty { try leaveShare(group.groupId, "member") }
             }
         case .describeShareGroupOffsets:
-            for group in try exchange.response(DescribeShareGroupOffsetsResponse.self).groups where group.errorCode == .none {
+            for group in try exchange.response(DescribeShareGroupOffsetsResponse.self).groups
+            where group.errorCode == .none {
                 for topic in group.topics where topics.partitions[topic.topicName] != nil {
                     try alterShare(group.groupId, topic.topicName)
                 }
@@ -92,7 +97,8 @@ extension Groundwork {
         case .shareFetch:
             let request = try exchange.request(ShareFetchRequest.self)
             let names = request.topics.compactMap { topics.names[$0.topicId] }
-            let (group, member) = (request.groupId ?? "", request.memberId ?? "")
+            let group = request.groupId ?? ""
+            let member = request.memberId ?? ""
             guard request.shareSessionEpoch == 0, !names.isEmpty, !group.isEmpty else { return }
             let answers = try exchange.response(ShareFetchResponse.self).responses.flatMap(\.partitions)
             if answers.contains(where: { !$0.acquiredRecords.isEmpty }) {

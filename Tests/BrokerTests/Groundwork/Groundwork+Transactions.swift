@@ -1,4 +1,5 @@
-// Transactional producers for recorded requests: each id gets an identity of this cluster, and what its transaction must have.
+// Transactional producers for recorded requests: each id gets an identity of this cluster, and what its transaction
+// must have.
 
 import Basics
 import Bytes
@@ -11,7 +12,9 @@ struct RecordedProducer: Hashable {
     var epoch: Int16
 
     init(_ transactionalId: String, _ id: Int64, _ epoch: Int16) {
-        (self.transactionalId, self.id, self.epoch) = (transactionalId, id, epoch)
+        self.transactionalId = transactionalId
+        self.id = id
+        self.epoch = epoch
     }
 
     init?(_ exchange: Exchange) throws {
@@ -19,21 +22,29 @@ struct RecordedProducer: Hashable {
         case .addPartitionsToTxn:
             let request = try exchange.request(AddPartitionsToTxnRequest.self)
             guard let first = request.transactions.first else {
-                (transactionalId, id, epoch) = (
-                    request.v3AndBelowTransactionalId, request.v3AndBelowProducerId, request.v3AndBelowProducerEpoch
-                )
+                transactionalId = request.v3AndBelowTransactionalId
+                id = request.v3AndBelowProducerId
+                epoch = request.v3AndBelowProducerEpoch
                 return
             }
-            (transactionalId, id, epoch) = (first.transactionalId, first.producerId, first.producerEpoch)
+            transactionalId = first.transactionalId
+            id = first.producerId
+            epoch = first.producerEpoch
         case .addOffsetsToTxn:
             let request = try exchange.request(AddOffsetsToTxnRequest.self)
-            (transactionalId, id, epoch) = (request.transactionalId, request.producerId, request.producerEpoch)
+            transactionalId = request.transactionalId
+            id = request.producerId
+            epoch = request.producerEpoch
         case .endTxn:
             let request = try exchange.request(EndTxnRequest.self)
-            (transactionalId, id, epoch) = (request.transactionalId, request.producerId, request.producerEpoch)
+            transactionalId = request.transactionalId
+            id = request.producerId
+            epoch = request.producerEpoch
         case .txnOffsetCommit:
             let request = try exchange.request(TxnOffsetCommitRequest.self)
-            (transactionalId, id, epoch) = (request.transactionalId, request.producerId, request.producerEpoch)
+            transactionalId = request.transactionalId
+            id = request.producerId
+            epoch = request.producerEpoch
         default: return nil
         }
     }
@@ -59,7 +70,8 @@ extension Peer {
             }
             let response = try call(begin, version: 5)
             // A topic that was just made has no coordinator for a moment, and nobody knows yet what a new node runs.
-            let isPassing = [.notCoordinator, .coordinatorNotAvailable, .concurrentTransactions].contains(response.errorCode)
+            let isPassing = [.notCoordinator, .coordinatorNotAvailable, .concurrentTransactions].contains(
+                response.errorCode)
             return (response, isPassing ? .coordinatorLoadInProgress : response.errorCode)
         }
     }
@@ -91,7 +103,8 @@ extension Groundwork {
     /// Opens the transaction that a request expects.
     func openTransaction(for exchange: Exchange) throws {
         guard let producer = try RecordedProducer(exchange), let here = rewriting.producers[producer.transactionalId],
-            exchange.key == .endTxn || exchange.key == .txnOffsetCommit, !exchange.isOfWrongProducer, !exchange.errors.contains(48)
+            exchange.key == .endTxn || exchange.key == .txnOffsetCommit, !exchange.isOfWrongProducer,
+            !exchange.errors.contains(48)
         else { return }
         var group = "none"
         if exchange.key == .txnOffsetCommit { group = try exchange.request(TxnOffsetCommitRequest.self).groupId }
@@ -114,12 +127,16 @@ extension Rewriting {
         _ = try ResponseHeader(from: &reader, version: exchange.key.responseHeaderVersion(exchange.turn.version))
         let ours = try InitProducerIdResponse(checking: &reader, version: exchange.turn.version)
         guard !id.isEmpty, theirs.errorCode == .none, ours.errorCode == .none else { return }
-        producers[id] = (RecordedProducer(id, theirs.producerId, theirs.producerEpoch), ours.producerId, ours.producerEpoch)
+        producers[id] = (
+            RecordedProducer(id, theirs.producerId, theirs.producerEpoch), ours.producerId, ours.producerEpoch
+        )
     }
 
     /// Returns the frame of a transactional request with the producer of this cluster.
     func ofProducer(_ exchange: Exchange, _ frame: [UInt8]) throws -> [UInt8] {
-        guard let producer = try RecordedProducer(exchange), let known = producers[producer.transactionalId] else { return frame }
+        guard let producer = try RecordedProducer(exchange), let known = producers[producer.transactionalId] else {
+            return frame
+        }
         // Who was wrong is wrong again.
         let isWrong = exchange.isOfWrongProducer
         let id = exchange.errors.contains(49) ? known.id + 1 : known.id
@@ -128,16 +145,28 @@ extension Rewriting {
         switch exchange.key {
         case .addPartitionsToTxn:
             return try edit(frame, AddPartitionsToTxnRequest.self, version) { request in
-                (request.v3AndBelowProducerId, request.v3AndBelowProducerEpoch) = (id, epoch)
+                request.v3AndBelowProducerId = id
+                request.v3AndBelowProducerEpoch = epoch
                 for index in request.transactions.indices {
-                    (request.transactions[index].producerId, request.transactions[index].producerEpoch) = (id, epoch)
+                    request.transactions[index].producerId = id
+                    request.transactions[index].producerEpoch = epoch
                 }
             }
         case .addOffsetsToTxn:
-            return try edit(frame, AddOffsetsToTxnRequest.self, version) { ($0.producerId, $0.producerEpoch) = (id, epoch) }
-        case .endTxn: return try edit(frame, EndTxnRequest.self, version) { ($0.producerId, $0.producerEpoch) = (id, epoch) }
+            return try edit(frame, AddOffsetsToTxnRequest.self, version) {
+                $0.producerId = id
+                $0.producerEpoch = epoch
+            }
+        case .endTxn:
+            return try edit(frame, EndTxnRequest.self, version) {
+                $0.producerId = id
+                $0.producerEpoch = epoch
+            }
         case .txnOffsetCommit:
-            return try edit(frame, TxnOffsetCommitRequest.self, version) { ($0.producerId, $0.producerEpoch) = (id, epoch) }
+            return try edit(frame, TxnOffsetCommitRequest.self, version) {
+                $0.producerId = id
+                $0.producerEpoch = epoch
+            }
         default: return frame
         }
     }

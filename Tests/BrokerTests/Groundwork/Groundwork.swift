@@ -1,6 +1,6 @@
-// Creates the state that recorded requests need before they are replayed: topics with records, open fetch sessions, brokers
-// that lead other partitions. It follows from the recorded request and response. `Groundwork+Groups` creates groups,
-// `Groundwork+Administration` the effects of tools and nodes.
+// Creates the state that recorded requests need before they are replayed: topics with records, open fetch sessions,
+// brokers that lead other partitions. It follows from the recorded request and response. `Groundwork+Groups` creates
+// groups, `Groundwork+Administration` the effects of tools and nodes.
 
 import Basics
 import Bytes
@@ -27,7 +27,7 @@ struct Groundwork {
         self.topics = topics
         self.hasOthers = hasOthers
         peer = try Peer(port: broker.clientPort)
-        rewriting = Rewriting(folder: broker.folder, isAlone: !hasOthers)
+        rewriting = Rewriting(directory: broker.directory, isAlone: !hasOthers)
     }
 
     /// Deletes all topics, then creates those that the exchanges need, with some records in each partition.
@@ -100,13 +100,16 @@ struct Groundwork {
         while true {
             let code = try peer.call(request, version: 9).responses[0].partitionResponses[0].errorCode
             if code == .none { return }
-            guard code.isRetriable, ContinuousClock.now < deadline else { throw TestFailure("cannot fill \(name): \(code)") }
+            guard code.isRetriable, ContinuousClock.now < deadline else {
+                throw TestFailure("cannot fill \(name): \(code)")
+            }
         }
     }
 
     // MARK: Topics
 
-    /// Returns the topics that the requests name and do not create themselves, and those that the responses say existed.
+    /// Returns the topics that the requests name and do not create themselves, and those that the responses say
+    /// existed.
     private func wanted(_ exchanges: [Exchange]) throws -> Set<String> {
         var named: Set<String> = []
         var created: Set<String> = []
@@ -119,7 +122,7 @@ struct Groundwork {
             }
             if try exchange.isAboutAll {
                 let all = topics.partitions.keys.filter { !$0.hasPrefix("__") }.sorted()
-                named.formUnion(all.prefix(KnownTopics.someMax))
+                named.formUnion(all.prefix(KnownTopics.maxSome))
             }
             for name in topics.partitions.keys where !name.hasPrefix("__") {
                 if frame.range(of: Data(name.utf8)) != nil { named.insert(name) }
@@ -232,7 +235,9 @@ extension Exchange {
 extension FieldDump {
     /// Returns the partitions, as `topic-index`, for which the response has the error `code`.
     func partitions(with code: Int64, _ names: [Uuid: String], of topic: String = "") -> Set<String> {
-        var (topic, index, error) = (topic, Int64?.none, Int64?.none)
+        var topic = topic
+        var index: Int64?
+        var error: Int64?
         for entry in entries {
             switch (entry.name, entry.value) {
             case ("name", .text(let name)), ("topic", .text(let name)): topic = name

@@ -10,7 +10,9 @@ import Testing
     private func time(_ seconds: Int) -> Instant { Instant(nanoseconds: 0) + .seconds(seconds) }
 
     private mutating func heartbeat(at seconds: Int, committed: Int64?, applied: Int64 = 0) {
-        lease.renew(until: time(seconds + 9), metadataEnd: committed.map { Offset($0) }, timeout: .seconds(9), at: time(seconds))
+        lease.renew(
+            until: time(seconds + 9), metadataEnd: committed.map { Offset($0) }, timeout: .seconds(9), at: time(seconds)
+        )
         lease.applied(upTo: Offset(applied))
     }
 

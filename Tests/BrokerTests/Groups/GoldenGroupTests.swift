@@ -40,10 +40,11 @@ import WireProtocol
     @Test(arguments: ["clean", "crashed", "torn"])
     func `groups and offsets of a folder of Kafka are as Kafka says`(_ kind: String) throws {
         let suffix = kind == "clean" ? "" : "-" + kind
-        let expected = try JSONDecoder().decode(Expected.self, from: Data(try Golden.bytes("expected-offsets\(suffix).json")))
-        try withGoldenFolder("data-\(kind)") { folder in
+        let expected = try JSONDecoder().decode(
+            Expected.self, from: Data(try Golden.bytes("expected-offsets\(suffix).json")))
+        try withGoldenDirectory("data-\(kind)") { directory in
             let broker = try TestBroker(
-                folder: folder,
+                directory: directory,
                 [
                     "node.id": "1", "log.retention.ms": "-1", "log.cleaner.enable": "false",
                     "offsets.retention.minutes": "10000000", "producer.id.expiration.ms": "2147483647",
@@ -74,12 +75,14 @@ import WireProtocol
 
     private static func plain(_ offsets: Expected.Offsets) -> [String: String] {
         var found: [String: String] = [:]
-        for entry in offsets.offsets { found["\(entry.topic)-\(entry.partition)"] = "\(entry.offset) \(entry.metadata)" }
+        for entry in offsets.offsets {
+            found["\(entry.topic)-\(entry.partition)"] = "\(entry.offset) \(entry.metadata)"
+        }
         return found
     }
 
-    /// An offset of an open transaction. The timeout of the transaction is over by now, so that its coordinator aborts it at the start:
-    /// the offset stays unknown, and those who require stable offsets wait for the abort.
+    /// An offset of an open transaction. The timeout of the transaction is over by now, so that its coordinator aborts
+    /// it at the start: the offset stays unknown, and those who require stable offsets wait for the abort.
     private static func checkPending(_ peer: Peer) throws {
         for isStable in [false, true] {
             let request = OffsetFetchRequest {
@@ -120,7 +123,8 @@ import WireProtocol
             }, version: 9)
         #expect(refused.errorCode == .inconsistentGroupProtocol)
         var wide = join
-        wide.protocols += (0..<100).map { number in JoinGroupRequest.JoinGroupRequestProtocol { $0.name = "p\(number)" } }
+        wide.protocols += (0..<100).map { number in JoinGroupRequest.JoinGroupRequestProtocol { $0.name = "p\(number)" }
+        }
         #expect(try peer.call(wide, version: 9).errorCode == .invalidRequest)
     }
 }

@@ -8,7 +8,8 @@ import WireProtocol
 
 @Suite struct GroupTests {
     private static let settings = [
-        "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "3", "group.min.session.timeout.ms": "100",
+        "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "3",
+        "group.min.session.timeout.ms": "100",
     ]
 
     @Test func `the first FindCoordinator creates __consumer_offsets`() throws {
@@ -42,8 +43,8 @@ import WireProtocol
     }
 
     @Test func `committed offsets survive a crash`() throws {
-        try withFolder { folder in
-            let first = try TestBroker(folder: folder, Self.settings)
+        try withDirectory { directory in
+            let first = try TestBroker(directory: directory, Self.settings)
             let peer = try Peer(port: first.port)
             try peer.create("t", partitions: 2)
             for group in ["a", "b", "c", "d"] {
@@ -53,7 +54,7 @@ import WireProtocol
             }
             #expect(try peer.commit("a", "t", 9) == .none)
             first.kill()
-            let second = try TestBroker(folder: try TestBroker.copy(folder), Self.settings)
+            let second = try TestBroker(directory: try TestBroker.copy(directory), Self.settings)
             let again = try Peer(port: second.port)
             for group in ["b", "c", "d"] {
                 #expect(try again.committed(group) == ["t-0": "7 \(group)", "t-1": "8 "])
@@ -128,14 +129,14 @@ import WireProtocol
     }
 
     @Test func `a group keeps its members over a restart of its coordinator`() throws {
-        try withFolder { folder in
-            let first = try TestBroker(folder: folder, Self.settings)
+        try withDirectory { directory in
+            let first = try TestBroker(directory: directory, Self.settings)
             let peer = try Peer(port: first.port)
             try peer.findCoordinator("g")
             let member = try peer.joined("g")
             _ = try peer.call(Peer.sync("g", member.memberId, 1, [member.memberId: "all"]), version: 5)
             first.kill()
-            let second = try TestBroker(folder: try TestBroker.copy(folder), Self.settings)
+            let second = try TestBroker(directory: try TestBroker.copy(directory), Self.settings)
             let again = try Peer(port: second.port)
             let described = try again.describeGroup("g")
             #expect(described.groupState == "Stable" && described.members.map(\.memberAssignment) == [text("all")])
@@ -147,8 +148,9 @@ import WireProtocol
     }
 
     @Test func `a stopping broker does not wait for a rebalance`() throws {
-        try withFolder { folder in
-            let broker = try TestBroker(folder: folder, Self.settings.merging(["group.initial.rebalance.delay.ms": "60000"]) { $1 })
+        try withDirectory { directory in
+            let broker = try TestBroker(
+                directory: directory, Self.settings.merging(["group.initial.rebalance.delay.ms": "60000"]) { $1 })
             let peer = try Peer(port: broker.port)
             try peer.findCoordinator("g")
             let id = try peer.whenLoaded {

@@ -5,7 +5,8 @@ import Testing
 import WireProtocol
 
 @Suite struct ShareErrorTests {
-    /// What the share consumers of Java and librdkafka go on with, or report for one partition. At any other code they end.
+    /// What the share consumers of Java and librdkafka go on with, or report for one partition. At any other code they
+    /// end.
     private static let borne: Set<Int16> = [-1, 0, 2, 3, 6, 9, 29, 56, 74, 75, 78, 100, 103]
 
     @Test func `a fetch carries only codes that clients know there`() {

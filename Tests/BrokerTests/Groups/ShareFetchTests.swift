@@ -12,7 +12,8 @@ import WireProtocol
     @Test func `members share the records of a partition, and what one does not finish goes to others`() throws {
         try withShareGroup { broker, producer, topicId in
             for _ in 0..<3 { _ = try producer.produce(try batch(count: 4), to: "jobs") }
-            let (ann, bob) = (try ShareMember(broker, "ann", topicId), try ShareMember(broker, "bob", topicId))
+            let ann = try ShareMember(broker, "ann", topicId)
+            let bob = try ShareMember(broker, "bob", topicId)
             #expect(try ann.fetch(wait: 10_000, max: 4) == ["0-3 x1"])
             #expect(try bob.fetch(wait: 10_000, max: 2, isExact: true) == ["4-5 x1"])
             #expect(try ann.acknowledge([1, 2, 3, 0], from: 0) == .none)
@@ -44,7 +45,8 @@ import WireProtocol
         try withShareGroup { broker, producer, topicId in
             _ = try producer.produce(try batch(count: 1), to: "jobs")
             let ann = try ShareMember(broker, "ann", topicId)
-            let fetched = try ann.peer.call(ann.request(wait: 10_000), version: 2).responses[0].partitions[0].currentLeader
+            let fetched = try ann.peer.call(ann.request(wait: 10_000), version: 2).responses[0].partitions[0]
+                .currentLeader
             #expect(fetched.leaderId == -1 && fetched.leaderEpoch == -1)
             for offset in [Int64(0), 100] {
                 let leader = try ann.say([1], from: offset).responses[0].partitions[0].currentLeader
@@ -72,7 +74,8 @@ import WireProtocol
 
     @Test func `the members of one group may have all sessions that the broker allows`() throws {
         try withShareGroup(["group.share.max.share.sessions": "2"]) { broker, _, topicId in
-            let (ann, eve) = (try ShareMember(broker, "ann", topicId), try ShareMember(broker, "eve", topicId))
+            let ann = try ShareMember(broker, "ann", topicId)
+            let eve = try ShareMember(broker, "eve", topicId)
             var bob: ShareMember? = try ShareMember(broker, "bob", topicId)
             #expect(try ann.peer.call(ann.request(), version: 2).errorCode == .none)
             #expect(try bob?.fetch() == [])
@@ -90,7 +93,8 @@ import WireProtocol
     @Test func `a member beyond the limit of sessions gets its error when the node stops`() throws {
         var refused: Peer?
         try withShareGroup(["group.share.max.share.sessions": "1"]) { broker, _, topicId in
-            let (ann, eve) = (try ShareMember(broker, "ann", topicId), try ShareMember(broker, "eve", topicId))
+            let ann = try ShareMember(broker, "ann", topicId)
+            let eve = try ShareMember(broker, "eve", topicId)
             #expect(try ann.fetch() == [])
             // One write, so that the response to the first request shows that the other has arrived.
             eve.peer.write(
@@ -131,7 +135,8 @@ import WireProtocol
         try withShareGroup { broker, producer, topicId in
             let records = try batch(count: 4)
             for _ in 0..<3 { _ = try producer.produce(records, to: "jobs") }
-            let (ann, bob) = (try ShareMember(broker, "ann", topicId), try ShareMember(broker, "bob", topicId))
+            let ann = try ShareMember(broker, "ann", topicId)
+            let bob = try ShareMember(broker, "bob", topicId)
             #expect(try ann.fetch(wait: 10_000, max: 2, isExact: true) == ["0-1 x1"])
             #expect(try ann.acknowledge([2], from: 0) == .none)
             let request = bob.request(wait: 60_000, minBytes: Int32(clamping: 2 * records.count))
@@ -141,7 +146,7 @@ import WireProtocol
 
     /// Overwrites the format byte of the last of three equal batches.
     private func damageThirdBatch(_ broker: TestBroker) throws {
-        let file = try RealFileSystem().open(broker.folder + "/jobs-0/00000000000000000000.log", .update)
+        let file = try RealFileSystem().open(broker.directory + "/jobs-0/00000000000000000000.log", mode: .update)
         try file.write([ByteSlice([7])], at: try file.size() / 3 * 2 + 16)
     }
 
@@ -165,7 +170,8 @@ import WireProtocol
             let ann = try ShareMember(broker, "ann", topicId)
             #expect(try ann.fetch(wait: 10_000) == ["0-7 x1"])
             for _ in 0..<2 {
-                let partition = try ann.peer.call(ann.request(wait: 10_000), version: 2).responses.first?.partitions.first
+                let partition = try ann.peer.call(ann.request(wait: 10_000), version: 2).responses.first?.partitions
+                    .first
                 #expect(partition?.errorCode == .corruptMessage && partition?.acquiredRecords.isEmpty ?? false)
             }
             #expect(try ann.acknowledge([1, 1, 1, 1, 1, 1, 1, 1], from: 0) == .none)
@@ -187,7 +193,10 @@ import WireProtocol
         }
     }
 
-    @Test func `a member that has rejected all that it may have gets the next records when the dead letters are written`() throws {
+    @Test
+    func `a member that has rejected all that it may have gets the next records when the dead letters are written`()
+        throws
+    {
         try withDeadLetters { _, _, ann in
             #expect(try ann.fetch(wait: 60_000) == ["0-99 x1"])
             #expect(try ann.acknowledge([Int8](repeating: 3, count: 100), from: 0) == .none)
@@ -201,7 +210,9 @@ import WireProtocol
             let downgrade = UpdateFeaturesRequest {
                 $0.featureUpdates = [
                     UpdateFeaturesRequest.FeatureUpdateKey {
-                        ($0.feature, $0.maxVersionLevel, $0.upgradeType) = ("share.version", 1, 2)
+                        $0.feature = "share.version"
+                        $0.maxVersionLevel = 1
+                        $0.upgradeType = 2
                     }
                 ]
             }
@@ -238,7 +249,9 @@ import WireProtocol
             let sizes = [10, 2_000_000, 20]
             for size in sizes {
                 let value = text(String(repeating: "v", count: size))
-                let records = try batch(count: 0) { $0.append(timestamp: .init(milliseconds: now()), key: nil, value: value) }
+                let records = try batch(count: 0) {
+                    $0.append(timestamp: .init(milliseconds: now()), key: nil, value: value)
+                }
                 #expect(try producer.produce(records, to: "jobs").errorCode == .none)
             }
             let ann = try ShareMember(broker, "ann", topicId)

@@ -27,7 +27,9 @@ import WireProtocol
             if response.errorCode == .none, let topic = response.assignment?.topicPartitions.first {
                 return topic.partitions.sorted()
             }
-            #expect([.none, .notCoordinator, .coordinatorNotAvailable, .coordinatorLoadInProgress].contains(response.errorCode))
+            #expect(
+                [.none, .notCoordinator, .coordinatorNotAvailable, .coordinatorLoadInProgress].contains(
+                    response.errorCode))
         }
     }
 
@@ -58,7 +60,8 @@ import WireProtocol
             ]
         }
         let response = try peer.call(request, version: 0)
-        return response.errorCode.isError ? response.errorCode : try #require(response.responses.first?.partitions.first).errorCode
+        return response.errorCode.isError
+            ? response.errorCode : try #require(response.responses.first?.partitions.first).errorCode
     }
 
     @Test func `a group has partitions, offsets and an end`() throws {

@@ -13,7 +13,8 @@ import Testing
     private func validator(_ settings: [String: String] = [:]) throws -> ProduceBatchValidator {
         let configuration = TopicConfiguration(
             topic: settings, brokerDynamic: [:], clusterDynamic: [:], node: try NodeConfiguration([]))
-        let topic = TopicView(image: TopicImage(name: "t", id: Uuid(high: 1, low: 1)), configuration: configuration, replicas: [:])
+        let topic = TopicView(
+            image: TopicImage(name: "t", id: Uuid(high: 1, low: 1)), configuration: configuration, replicas: [:])
         return ProduceBatchValidator(
             topic, partition: 0, allowsZstd: true, now: Timestamp(milliseconds: now()))
     }
@@ -32,7 +33,9 @@ import Testing
     }
 
     @Test(arguments: [CompressionType.gzip, .lz4, .zstd])
-    func `a small batch that expands to megabytes is left to the pool, which takes it`(compression: CompressionType) throws {
+    func `a small batch that expands to megabytes is left to the pool, which takes it`(compression: CompressionType)
+        throws
+    {
         let records = try batch(ByteSlice([UInt8](repeating: 0, count: 20 << 20)), compression)
         #expect(try validator().validateAlone(records) == nil)
         #expect(try validator().validate(records).header.recordCount == 1)
@@ -47,18 +50,19 @@ import Testing
     }
 
     @Test func `of many compressed batches in one request the later ones are left to the pool`() throws {
-        var budget = ProduceBatchValidator.briefBytesMax
-        let (validator, records) = (try validator(), try batch(Self.words, .lz4))
-        let atOnce = try (0..<100).count { _ in try validator.validateBriefly(records, budget: &budget) != nil }
-        #expect(atOnce == 1 + ProduceBatchValidator.briefBytesMax / Self.words.count)
-        #expect(try validator.validateBriefly(batch(Self.words, .none), budget: &budget) != nil)
+        var budget = ProduceBatchValidator.maxInlineBytes
+        let validator = try validator()
+        let records = try batch(Self.words, .lz4)
+        let atOnce = try (0..<100).count { _ in try validator.validateInline(records, budget: &budget) != nil }
+        #expect(atOnce == 1 + ProduceBatchValidator.maxInlineBytes / Self.words.count)
+        #expect(try validator.validateInline(batch(Self.words, .none), budget: &budget) != nil)
     }
 }
 
 extension ProduceBatchValidator {
     /// As the only batch of a request.
     fileprivate func validateAlone(_ records: ByteSlice) throws -> RecordBatch? {
-        var budget = ProduceBatchValidator.briefBytesMax
-        return try validateBriefly(records, budget: &budget)
+        var budget = ProduceBatchValidator.maxInlineBytes
+        return try validateInline(records, budget: &budget)
     }
 }

@@ -31,9 +31,9 @@ import WireProtocol
         throws
     {
         try withBroker { broker in
-            let (reader, witness, writer) = (
-                try Peer(port: broker.port), try Peer(port: broker.port), try Peer(port: broker.port)
-            )
+            let reader = try Peer(port: broker.port)
+            let witness = try Peer(port: broker.port)
+            let writer = try Peer(port: broker.port)
             try writer.create("t", partitions: 3)
             let records = try batch()
             reader.send(Self.fetch("t", Self.partitions, minBytes: 3 * records.count), version: 11)

@@ -34,7 +34,8 @@ import WireProtocol
         }
     }
 
-    /// Runs `body` with a leader of three records, the id of their topic, and the epoch of the follower, broker 9, which the test plays.
+    /// Runs `body` with a leader of three records, the id of their topic, and the epoch of the follower, broker 9,
+    /// which the test plays.
     private func withFollower(_ body: (TestBroker, Uuid, Int64) throws -> Void) throws {
         try withBroker(Peer.controllerSettings) { broker in
             let controller = try Peer(port: broker.ports[0])
@@ -79,21 +80,26 @@ import WireProtocol
             let first = try peer.answer(to: FetchRequest.self, version: 18)
             #expect(first.responses[0].partitions[0].divergingEpoch.epoch >= 0)
             #expect(first.responses[0].partitions[0].highWatermark == 3)
-            peer.send(Self.fetch(topic, from: 3, behind: 0, knowing: 0, epoch, session: (first.sessionId, 1)), version: 18)
-            #expect(try peer.answer(to: FetchRequest.self, version: 18).responses.first?.partitions.first?.highWatermark == 3)
+            peer.send(
+                Self.fetch(topic, from: 3, behind: 0, knowing: 0, epoch, session: (first.sessionId, 1)), version: 18)
+            #expect(
+                try peer.answer(to: FetchRequest.self, version: 18).responses.first?.partitions.first?.highWatermark
+                    == 3)
         }
     }
 
     @Test func `a process that another one has replaced leads no partition, whatever the metadata say`() throws {
-        try withFolder { folder in
+        try withDirectory { directory in
             let port = try Peer.freePort()
             let common = Peer.controllerSettings.merging(["controller.quorum.voters": "1@127.0.0.1:\(port)"]) { $1 }
             let controller = try TestBroker(
-                folder: folder + "/c",
+                directory: directory + "/c",
                 common.merging(["process.roles": "controller", "listeners": "CONTROLLER://127.0.0.1:\(port)"]) { $1 })
             let node = try TestBroker(
-                folder: folder + "/b",
-                common.merging(["process.roles": "broker", "node.id": "2", "listeners": "PLAINTEXT://127.0.0.1:0"]) { $1 })
+                directory: directory + "/b",
+                common.merging(["process.roles": "broker", "node.id": "2", "listeners": "PLAINTEXT://127.0.0.1:0"]) {
+                    $1
+                })
             defer {
                 node.kill()
                 controller.kill()

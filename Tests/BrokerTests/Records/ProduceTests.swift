@@ -100,7 +100,9 @@ import WireProtocol
     func `stores batches as the topic's compression says`(sent: CompressionType) throws {
         try withBroker { broker in
             let peer = try Peer(port: broker.port)
-            for (name, type) in [("uncompressed", CompressionType.none), ("gzip", .gzip), ("lz4", .lz4), ("zstd", .zstd)] {
+            for (name, type) in [
+                ("uncompressed", CompressionType.none), ("gzip", .gzip), ("lz4", .lz4), ("zstd", .zstd),
+            ] {
                 try peer.create(name, ["compression.type": name])
                 let answer = try peer.produce(batch(sent, count: 50), to: name)
                 #expect(answer.errorCode == .none)
@@ -155,7 +157,9 @@ import WireProtocol
             let peer = try Peer(port: broker.port)
             try peer.create("t")
             let start = now() - 100_000
-            for part in 0..<3 { _ = try peer.produce(batch(type, count: 10, from: start + Int64(part) * 1000), to: "t") }
+            for part in 0..<3 {
+                _ = try peer.produce(batch(type, count: 10, from: start + Int64(part) * 1000), to: "t")
+            }
             let inside = try peer.offset(of: start + 1005, in: "t")
             #expect(inside.offset == 15 && inside.timestamp == start + 1005)
             let between = try peer.offset(of: start + 500, in: "t")

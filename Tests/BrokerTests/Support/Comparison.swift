@@ -1,5 +1,5 @@
-// Compares two responses field by field: null values, empty lists and errors must be equal, but not offsets, times and ids,
-// which differ between clusters.
+// Compares two responses field by field: null values, empty lists and errors must be equal, but not offsets, times and
+// ids, which differ between clusters.
 
 import Bytes
 import WireProtocol

@@ -1,4 +1,5 @@
-// A broker of the cluster that the test plays: it registers, sends heartbeats and fetches as a follower when the test says so.
+// A broker of the cluster that the test plays: it registers, sends heartbeats and fetches as a follower when the test
+// says so.
 
 import Basics
 import Bytes
@@ -13,7 +14,8 @@ extension Peer {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
     ]
 
-    /// Registers broker `id` with the controller. Without `martletVersion` it has the features of Kafka 4.4, as the first release of Martlet.
+    /// Registers broker `id` with the controller. Without `martletVersion` it has the features of Kafka 4.4, as the
+    /// first release of Martlet.
     func register(
         _ id: Int32, in cluster: String = Peer.cluster, port: UInt16 = 1, martletVersion: Int16? = nil
     ) throws -> BrokerRegistrationResponse {

@@ -1,5 +1,5 @@
-// Another node that the test plays. It responds to ApiVersions as the test says, grants every vote, and has one result for all markers of
-// transactions. It does not respond to other requests.
+// Another node that the test plays. It responds to ApiVersions as the test says, grants every vote, and has one result
+// for all markers of transactions. It does not respond to other requests.
 
 import Foundation
 import Glibc

@@ -18,7 +18,7 @@ struct KnownTopics {
         "clat": ["message.timestamp.type": "LogAppendTime"],
     ]
     /// Topics that a request for all topics must find.
-    static let someMax = 5
+    static let maxSome = 5
 
     init(_ turns: [Golden.Turn]) throws {
         for turn in turns where turn.direction == "res" && turn.apiKey == ApiKey.metadata.rawValue {

@@ -1,5 +1,5 @@
-// Replays single recorded requests to a controller. They depend on the state of their cluster: there, node 2 was the active
-// controller in epoch 3, and node 1 was another one. Here the ids are swapped.
+// Replays single recorded requests to a controller. They depend on the state of their cluster: there, node 2 was the
+// active controller in epoch 3, and node 1 was another one. Here the ids are swapped.
 
 import Basics
 import Raft
@@ -8,7 +8,8 @@ import WireProtocol
 extension NodeReplay {
     /// Returns a request that was recorded without a conversation, changed for this cluster.
     func single(_ exchange: Exchange, _ frame: [UInt8]) throws -> [UInt8] {
-        let (version, errors) = (exchange.turn.version, exchange.errors)
+        let version = exchange.turn.version
+        let errors = exchange.errors
         switch exchange.key {
         case .vote where !errors.contains(104) && !errors.contains(42):
             return try rewriting.edit(frame, VoteRequest.self, version) {

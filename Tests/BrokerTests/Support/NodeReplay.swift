@@ -1,5 +1,5 @@
-// Replays recorded conversations between nodes with this node. The test plays all others: brokers 2 to 4, controller 2, and
-// controller 5, which joins the quorum. Epochs, offsets and ids in their requests are changed to fit this cluster.
+// Replays recorded conversations between nodes with this node. The test plays all others: brokers 2 to 4, controller 2,
+// and controller 5, which joins the quorum. Epochs, offsets and ids in their requests are changed to fit this cluster.
 
 import Basics
 import Broker
@@ -31,7 +31,7 @@ final class NodeReplay {
         self.summary = summary
         self.broker = broker
         self.turns = Dictionary(grouping: turns, by: \.session)
-        rewriting = Rewriting(folder: broker.folder, isAlone: false)
+        rewriting = Rewriting(directory: broker.directory, isAlone: false)
         let software = ApiVersionsRequest {
             $0.clientSoftwareName = "test"
             $0.clientSoftwareVersion = "1"
@@ -65,8 +65,8 @@ final class NodeReplay {
 
     // MARK: Replay
 
-    /// Replays one conversation. `before` can create state before an exchange. The replicas `voting` continue to fetch, since
-    /// the node may need them for a commit.
+    /// Replays one conversation. `before` can create state before an exchange. The replicas `voting` continue to fetch,
+    /// since the node may need them for a commit.
     func hold(
         _ session: Int, on port: UInt16? = nil, voting: [Int32] = [], before: (Int) throws -> Void = { _ in }
     ) throws {
@@ -287,7 +287,8 @@ final class NodeReplay {
 
     func epoch(of broker: Int32) -> Int64 { broker == 1 ? self.broker.epoch : self.broker.others[broker] ?? -1 }
 
-    /// A fetch of the metadata log begins at the end of its replica's log; a fetch of another topic is that of a follower.
+    /// A fetch of the metadata log begins at the end of its replica's log; a fetch of another topic is that of a
+    /// follower.
     private func stand(in request: inout FetchRequest, _ errors: Set<Int64>) {
         request.maxWaitMs = min(request.maxWaitMs, 50)
         let id = request.replicaState.replicaId

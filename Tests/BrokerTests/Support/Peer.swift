@@ -145,7 +145,8 @@ final class Peer {
     }
 
     /// Returns the frame of a request with its length.
-    static func bytes<Request: RequestMessage>(_ request: Request, version: Int16, clientId: String = "test") -> [UInt8] {
+    static func bytes<Request: RequestMessage>(_ request: Request, version: Int16, clientId: String = "test") -> [UInt8]
+    {
         request.frame(version: version, correlationId: 7, clientId: clientId).flatMap { piece in
             if case .bytes(let slice) = piece { slice.array } else { [UInt8]() }
         }

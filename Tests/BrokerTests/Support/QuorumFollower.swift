@@ -1,4 +1,5 @@
-// A replica of the metadata log that the test plays: it fetches from its log end offset and keeps the offsets of what it gets.
+// A replica of the metadata log that the test plays: it fetches from its log end offset and keeps the offsets of what
+// it gets.
 
 import Basics
 import Bytes
@@ -68,8 +69,10 @@ final class QuorumFollower {
         guard partition.errorCode == .none else { return }
         highWatermark = max(highWatermark, partition.highWatermark)
         if partition.snapshotId.endOffset >= 0 {
-            (snapshotEnd, snapshotEpoch) = (partition.snapshotId.endOffset, partition.snapshotId.epoch)
-            (offset, lastEpoch) = (partition.snapshotId.endOffset, partition.snapshotId.epoch)
+            snapshotEnd = partition.snapshotId.endOffset
+            snapshotEpoch = partition.snapshotId.epoch
+            offset = partition.snapshotId.endOffset
+            lastEpoch = partition.snapshotId.epoch
         }
         for batch in RecordBatchSequence(partition.records.slice ?? .empty) {
             offset = batch.header.nextOffset.rawValue

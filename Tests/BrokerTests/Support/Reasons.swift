@@ -25,13 +25,15 @@ struct Reason {
         Reason(
             api: "InitProducerId", there: ["0", "14", "47", "50", "51", "53", "90"], here: "16",
             why: "a transactional id before its coordinator was asked for"),
-        Reason(api: "AddPartitionsToTxn", there: ["51"], here: "0", why: "ours waits for the end of the last transaction"),
+        Reason(
+            api: "AddPartitionsToTxn", there: ["51"], here: "0", why: "ours waits for the end of the last transaction"),
         Reason(api: "EndTxn", there: ["51"], here: "0", why: "the last transaction was still ending there"),
         Reason(api: "TxnOffsetCommit", there: ["0", "25"], here: "22", why: "the group had members there"),
         Reason(api: "TxnOffsetCommit", there: ["25"], here: "69", why: "the group had members there"),
         Reason(api: "WriteTxnMarkers", there: ["0"], here: "6", why: "the partition was led by another node"),
         Reason(api: "WriteTxnMarkers", there: ["0"], here: "3", why: "the topic was there"),
-        Reason(api: "ListTransactions", field: "transactionStates", there: ["5", "6"], why: "other producers were there"),
+        Reason(
+            api: "ListTransactions", field: "transactionStates", there: ["5", "6"], why: "other producers were there"),
         Reason(
             api: "DescribeTransactions", field: "transactionStates.errorCode", there: ["0", "53", "105"], here: "16",
             why: "other producers were there"),
@@ -44,12 +46,17 @@ struct Reason {
         Reason(
             api: "AlterPartitionReassignments", field: "responses.partitions.errorCode", there: ["0"], here: "39",
             why: "other brokers were there"),
-        Reason(api: "SaslHandshake", field: "errorCode", there: ["0", "33"], here: "34", why: "this listener has no logins"),
-        Reason(api: "SaslAuthenticate", field: "errorCode", there: ["0", "58"], here: "34", why: "this listener has no logins"),
+        Reason(
+            api: "SaslHandshake", field: "errorCode", there: ["0", "33"], here: "34", why: "this listener has no logins"
+        ),
+        Reason(
+            api: "SaslAuthenticate", field: "errorCode", there: ["0", "58"], here: "34",
+            why: "this listener has no logins"),
         Reason(
             api: "DescribeUserScramCredentials", field: "results", there: ["2", "3"], here: "empty",
             why: "users had been made there"),
-        Reason(there: ["0", "62", "63", "66", "67"], here: "64", why: "delegation tokens; this listener has no logins"),
+        Reason(
+            there: ["0", "62", "63", "66", "67"], here: "64", why: "delegation tokens; this listener has no logins"),
         Reason(
             api: "GetTelemetrySubscriptions", field: "requestedMetrics", there: ["1"], here: "empty",
             why: "a subscription was there"),
@@ -91,7 +98,9 @@ struct Reason {
             api: "FindCoordinator", field: "coordinators.errorCode", there: ["15"], here: "0",
             why: "Kafka creates the topic of transactions and says so later; ours waits for it"),
         Reason(api: "ListGroups", field: "groups", there: ["1"], here: "empty", why: "a share group was there"),
-        Reason(api: "ShareGroupHeartbeat", field: "errorMessage", there: ["null"], here: "a value", why: "ours says what is wrong"),
+        Reason(
+            api: "ShareGroupHeartbeat", field: "errorMessage", there: ["null"], here: "a value",
+            why: "ours says what is wrong"),
         Reason(
             api: "ShareGroupDescribe", field: "groups.members.assignment.topicPartitions", there: ["empty"], here: "1",
             why: "the member had only begun to join there"),
@@ -107,11 +116,15 @@ struct Reason {
         Reason(
             api: "ShareFetch", field: "responses.partitions.acquiredRecords", there: ["empty"], here: "1",
             why: "Kafka had read the state of one partition; ours has read all of them"),
-        Reason(api: "ShareFetch", field: "errorCode", there: ["0", "123"], here: "122", why: "the member had a session there"),
         Reason(
-            api: "ShareFetch", field: "errorCode", there: ["-1"], here: "0", why: "Kafka fails over an unknown topic; ours says so"),
+            api: "ShareFetch", field: "errorCode", there: ["0", "123"], here: "122",
+            why: "the member had a session there"),
         Reason(
-            api: "ShareAcknowledge", field: "errorCode", there: ["0", "123"], here: "122", why: "the member had a session there"),
+            api: "ShareFetch", field: "errorCode", there: ["-1"], here: "0",
+            why: "Kafka fails over an unknown topic; ours says so"),
+        Reason(
+            api: "ShareAcknowledge", field: "errorCode", there: ["0", "123"], here: "122",
+            why: "the member had a session there"),
         Reason(
             api: "DeleteTopics", field: "responses.errorCode", there: ["7"], here: "0",
             why: "Kafka gives up at once when it is to wait for nothing; ours has done it by then"),

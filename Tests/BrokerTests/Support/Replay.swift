@@ -61,7 +61,9 @@ struct Replay {
             try ground.peer.findCoordinator("none")
             _ = try ground.peer.describeGroup("none")
             if !exchanges.contains(where: { $0.key == .addOffsetsToTxn }) {
-                for exchange in exchanges where exchange.key == .txnOffsetCommit { try ground.openTransaction(for: exchange) }
+                for exchange in exchanges where exchange.key == .txnOffsetCommit {
+                    try ground.openTransaction(for: exchange)
+                }
             }
         }
     }

@@ -1,4 +1,5 @@
-// Replaces the topic ids, fetch sessions and leader epochs of recorded requests by those of this cluster before they are sent.
+// Replaces the topic ids, fetch sessions and leader epochs of recorded requests by those of this cluster before they
+// are sent.
 
 import Basics
 import Bytes
@@ -8,7 +9,7 @@ import WireProtocol
 /// Names and numbers of this cluster for those of the recorded one.
 struct Rewriting {
     /// The log directory of this broker.
-    let folder: String
+    let directory: String
     /// Whether there is no other broker for replicas.
     let isAlone: Bool
     /// Topic ids of this cluster, by recorded id.
@@ -23,8 +24,8 @@ struct Rewriting {
     /// Records in every partition before a session begins.
     static let recordsBefore = 150
 
-    init(folder: String, isAlone: Bool) {
-        self.folder = folder
+    init(directory: String, isAlone: Bool) {
+        self.directory = directory
         self.isAlone = isAlone
     }
 
@@ -36,11 +37,15 @@ struct Rewriting {
     }
 
     /// The epoch of a member in this cluster; others stand for a wish.
-    private func epoch(_ recorded: Int32, in group: String) -> Int32 { recorded > 0 ? generations[group] ?? recorded : recorded }
+    private func epoch(_ recorded: Int32, in group: String) -> Int32 {
+        recorded > 0 ? generations[group] ?? recorded : recorded
+    }
 
     /// Returns the recorded frame as it is sent to this broker.
     func request(_ exchange: Exchange) throws -> [UInt8] {
-        let (turn, key, errors) = (exchange.turn, exchange.key, exchange.errors)
+        let turn = exchange.turn
+        let key = exchange.key
+        let errors = exchange.errors
         var frame = withIds(turn)
         for member in members { Rewriting.replace(member.there, member.here, in: &frame) }
         switch key {
@@ -79,7 +84,7 @@ struct Rewriting {
             return try edit(frame, ProduceRequest.self, turn.version) { Rewriting.putAhead(&$0) }
         case .alterReplicaLogDirs where !errors.contains(Rewriting.logDirNotFound):
             return try edit(frame, AlterReplicaLogDirsRequest.self, turn.version) { request in
-                for index in request.dirs.indices { request.dirs[index].path = folder }
+                for index in request.dirs.indices { request.dirs[index].path = directory }
             }
         case .listOffsets:
             return try edit(frame, ListOffsetsRequest.self, turn.version) { request in
@@ -175,8 +180,8 @@ struct Rewriting {
         }
     }
 
-    /// Replaces offsets and epochs, unless the recorded response says that they were wrong. `isQuiet` says that the response
-    /// had no news.
+    /// Replaces offsets and epochs, unless the recorded response says that they were wrong. `isQuiet` says that the
+    /// response had no news.
     private func adapt(_ request: inout FetchRequest, _ errors: Set<Int64>, isQuiet: Bool) {
         request.maxWaitMs = min(request.maxWaitMs, 50)
         request.sessionId = fetchSessions[request.sessionId] ?? request.sessionId
@@ -217,7 +222,8 @@ struct Rewriting {
             _ = try ResponseHeader(from: &reader, version: ApiKey.joinGroup.responseHeaderVersion(turn.version))
             return try JoinGroupResponse(checking: &reader, version: turn.version)
         }
-        let (theirs, ours) = (try response(there), try response(here))
+        let theirs = try response(there)
+        let ours = try response(here)
         if !theirs.memberId.isEmpty, theirs.memberId.utf8.count == ours.memberId.utf8.count {
             members.append((Array(theirs.memberId.utf8), Array(ours.memberId.utf8)))
         }

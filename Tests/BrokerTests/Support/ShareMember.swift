@@ -13,7 +13,8 @@ final class ShareMember {
 
     init(_ broker: TestBroker, _ name: String, _ topicId: Uuid) throws {
         peer = try Peer(port: broker.port)
-        (self.name, self.topicId) = (name, topicId)
+        self.name = name
+        self.topicId = topicId
     }
 
     func request(

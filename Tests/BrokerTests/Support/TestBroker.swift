@@ -20,19 +20,20 @@ final class LogLines: Sendable {
     func holding(_ text: String) -> [String] { lines.withLock { $0.filter { $0.contains(text) } } }
 }
 
-/// A running broker. Its log directory exists until the test ends. The lock on the directory lasts as long as the process, so a
-/// second broker needs a copy.
+/// A running broker. Its log directory exists until the test ends. The lock on the directory lasts as long as the
+/// process, so a second broker needs a copy.
 final class TestBroker {
     private let real: RealEnvironment
     private let broker: Broker
-    let folder: String
+    let directory: String
     let log = LogLines()
     /// The cluster id, if the test sets one.
     let cluster: String
     let port: UInt16
     /// Broker epochs of the brokers that the test plays.
     var others: [Int32: Int64] = [:]
-    /// Connections with heartbeats of these brokers. Nobody listens at their addresses, so that they would count as dead without them.
+    /// Connections with heartbeats of these brokers. Nobody listens at their addresses, so that they would count as
+    /// dead without them.
     var connections: [Peer] = []
     /// The broker epoch.
     var epoch: Int64 { broker.brokerEpoch }
@@ -41,25 +42,26 @@ final class TestBroker {
     /// The port for clients.
     var clientPort: UInt16 { ports.last ?? port }
 
-    init(folder: String, _ settings: [String: String] = [:]) throws {
+    init(directory: String, _ settings: [String: String] = [:]) throws {
         var values = [
             ConfiguredValue(key: "listeners", value: "PLAINTEXT://127.0.0.1:0", origin: .flag),
-            ConfiguredValue(key: "log.dirs", value: folder, origin: .flag),
+            ConfiguredValue(key: "log.dirs", value: directory, origin: .flag),
         ]
         for (key, value) in settings.sorted(by: { $0.key < $1.key }) {
             values.append(ConfiguredValue(key: key, value: value, origin: .flag))
         }
-        self.folder = folder
+        self.directory = directory
         cluster = settings["cluster.id"] ?? ""
         let node = try NodeConfiguration(values)
         // The brokers of all tests share this process, and exceed the usual limit of 1,024 open files.
-        _ = Reactor.Process.raiseOpenFiles()
+        _ = Reactor.Process.raiseOpenFileLimit()
         real = try RealEnvironment.make(loopCount: 2, poolThreads: 2)
         real.start()
         let started = Inbox<String>()
         let log = log
         broker = try Broker.start(
-            real.environment, node, logger: Logger(clock: SystemClock()) { log.add($0) }, onHalt: { started.put("\($0)") }
+            real.environment, configuration: node, logger: Logger(clock: SystemClock()) { log.add($0) },
+            onHalt: { started.put("\($0)") }
         ) { failure in
             started.put(failure.map { "\($0)" } ?? "")
         }
@@ -71,9 +73,9 @@ final class TestBroker {
     }
 
     /// Copies a log directory as another process would find it.
-    static func copy(_ folder: String) throws -> String {
-        let target = folder + "+"
-        try FileManager.default.copyItem(atPath: folder, toPath: target)
+    static func copy(_ directory: String) throws -> String {
+        let target = directory + "+"
+        try FileManager.default.copyItem(atPath: directory, toPath: target)
         return target
     }
 
@@ -94,8 +96,8 @@ final class TestBroker {
 
 /// Runs `body` with a broker on an empty log directory, then stops the broker.
 func withBroker(_ settings: [String: String] = [:], _ body: (TestBroker) throws -> Void) throws {
-    try withFolder { folder in
-        let broker = try TestBroker(folder: folder, settings)
+    try withDirectory { directory in
+        let broker = try TestBroker(directory: directory, settings)
         do {
             try body(broker)
         } catch {
@@ -107,7 +109,7 @@ func withBroker(_ settings: [String: String] = [:], _ body: (TestBroker) throws 
 }
 
 /// Runs `body` with the path of an empty directory, then removes the directory and all copies of it.
-func withFolder(_ body: (String) throws -> Void) throws {
+func withDirectory(_ body: (String) throws -> Void) throws {
     let files = FileManager.default
     // The directory is in memory if possible, since syncs of a disk would take most of the time.
     let place = files.isWritableFile(atPath: "/dev/shm") ? "/dev/shm" : NSTemporaryDirectory()

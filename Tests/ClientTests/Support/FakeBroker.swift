@@ -1,4 +1,4 @@
-// Brokers with responses from the test, at addresses of a simulated network.
+// Fake brokers with scripted responses on a simulated network.
 
 import Basics
 import Bytes
@@ -7,20 +7,20 @@ import WireProtocol
 
 /// The reaction of a fake broker to a request.
 enum Reaction<Response> {
-    case answer(Response)
+    case respond(Response)
     /// Sends exactly these bytes, including length and correlation id.
     case raw([UInt8])
     case silence
     /// Neither this request nor a later one gets a response.
     case park
     case hangUp
-    /// Ends the connection by an error, such as that of a refused login.
+    /// Closes the connection with an error, such as an authentication failure.
     case fail(NetworkError)
 }
 
 /// A fake broker. Tests run on one thread, so it needs no locks.
 final class FakeBroker {
-    struct Seen: Equatable {
+    struct ReceivedRequest: Equatable {
         var key: ApiKey
         var version: Int16
         var correlationId: Int32
@@ -29,7 +29,7 @@ final class FakeBroker {
     private typealias Handler = (inout ByteReader, RequestHeader, FakeConnection) -> Void
 
     /// All requests in order.
-    private(set) var seen: [Seen] = []
+    private(set) var requests: [ReceivedRequest] = []
     /// The number of connections since the start.
     fileprivate(set) var connectionCount = 0
     var isDown = false
@@ -37,7 +37,7 @@ final class FakeBroker {
     private var announced: [ApiKey: ClosedRange<Int16>] = [:]
 
     init() {
-        on(ApiVersionsRequest.self, 0...4) { [unowned self] _, _ in .answer(self.versions) }
+        on(ApiVersionsRequest.self, 0...4) { [unowned self] _, _ in .respond(self.versions) }
     }
 
     /// The announced API versions.
@@ -63,7 +63,8 @@ final class FakeBroker {
             let version = header.requestApiVersion
             guard let request = try? Request(checking: &reader, version: version) else { return connection.hangUp() }
             switch react(request, header) {
-            case .answer(let response): connection.reply(response.frame(version: version, correlationId: header.correlationId))
+            case .respond(let response):
+                connection.reply(response.frame(version: version, correlationId: header.correlationId))
             case .raw(let bytes): connection.reply([.bytes(ByteSlice(bytes))])
             case .silence: break
             case .park: connection.isParked = true
@@ -73,12 +74,15 @@ final class FakeBroker {
         }
     }
 
-    func count(_ key: ApiKey) -> Int { seen.filter { $0.key == key }.count }
+    func count(_ key: ApiKey) -> Int { requests.filter { $0.key == key }.count }
 
-    fileprivate func take(_ frame: ByteSlice, _ connection: FakeConnection) {
+    fileprivate func handle(_ frame: ByteSlice, _ connection: FakeConnection) {
         var reader = ByteReader(frame)
-        guard let header = try? RequestHeader(from: &reader), let key = header.apiKey else { return connection.hangUp() }
-        seen.append(Seen(key: key, version: header.requestApiVersion, correlationId: header.correlationId))
+        guard let header = try? RequestHeader(from: &reader), let key = header.apiKey else {
+            return connection.hangUp()
+        }
+        requests.append(
+            ReceivedRequest(key: key, version: header.requestApiVersion, correlationId: header.correlationId))
         guard let handler = handlers[key] else { return connection.hangUp() }
         handler(&reader, header, connection)
     }
@@ -91,19 +95,19 @@ final class FakeConnection: Transport {
     var localAddress: SocketAddress { SocketAddress(host: "client", port: 1) }
     var unsentCount: Int { 0 }
     /// The number of bytes that arrive at once.
-    var pieceSize = Int.max
+    var chunkSize = Int.max
     private let broker: FakeBroker
     private var handler: (any TransportHandler)?
     private var assembler: FrameAssembler
     private var isOpen = true
     fileprivate var isParked = false
 
-    init(_ loop: any EventLoop, _ address: SocketAddress, _ broker: FakeBroker, pieceSize: Int) {
+    init(_ loop: any EventLoop, _ address: SocketAddress, _ broker: FakeBroker, chunkSize: Int) {
         self.loop = loop
         self.broker = broker
-        self.pieceSize = pieceSize
+        self.chunkSize = chunkSize
         remoteAddress = address
-        assembler = FrameAssembler(lengthMax: 1 << 30, buffers: loop.buffers)
+        assembler = FrameAssembler(maxLength: 1 << 30, buffers: loop.buffers)
     }
 
     func start(_ handler: any TransportHandler) { self.handler = handler }
@@ -113,7 +117,7 @@ final class FakeConnection: Transport {
         let bytes = FakeConnection.joined(pieces)
         loop.runNext { [self] in
             guard isOpen else { return }
-            try? assembler.receive(bytes, isInTarget: false) { frame in broker.take(frame, self) }
+            try? assembler.receive(bytes, isInTarget: false) { frame in broker.handle(frame, self) }
         }
     }
 
@@ -129,7 +133,7 @@ final class FakeConnection: Transport {
         guard !isParked else { return }
         var rest = FakeConnection.joined(pieces)
         while !rest.isEmpty {
-            let piece = rest.prefix(pieceSize)
+            let piece = rest.prefix(chunkSize)
             rest = rest.dropFirst(piece.count)
             loop.runNext { [self] in if isOpen { handler?.received(piece, isInTarget: false) } }
         }
@@ -155,7 +159,7 @@ final class FakeConnection: Transport {
 final class FakeNetwork: Network, @unchecked Sendable {
     var brokers: [UInt16: FakeBroker] = [:]
     /// The number of bytes that arrive at once on new connections.
-    var pieceSize = Int.max
+    var chunkSize = Int.max
     private(set) var connections: [FakeConnection] = []
     /// Whether a firewall drops all packets.
     var isSilent = false
@@ -163,7 +167,7 @@ final class FakeNetwork: Network, @unchecked Sendable {
     func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket {
-        throw NetworkError(.notPermitted, "listen")
+        throw NetworkError(.notPermitted, operation: "listen")
     }
 
     func connect(
@@ -173,10 +177,10 @@ final class FakeNetwork: Network, @unchecked Sendable {
         guard !isSilent else { return }
         loop.runNext { [self] in
             guard let broker = brokers[address.port], !broker.isDown else {
-                return completion(.failure(NetworkError(.refused, "connect")))
+                return completion(.failure(NetworkError(.refused, operation: "connect")))
             }
             broker.connectionCount += 1
-            let connection = FakeConnection(loop, address, broker, pieceSize: pieceSize)
+            let connection = FakeConnection(loop, address, broker, chunkSize: chunkSize)
             connections.append(connection)
             completion(.success(connection))
         }
@@ -184,7 +188,7 @@ final class FakeNetwork: Network, @unchecked Sendable {
 }
 
 /// An event loop and a network with their environment.
-struct FakeWorld {
+struct FakeEnvironment {
     let loop = ManualLoop()
     let network = FakeNetwork()
 

@@ -9,7 +9,7 @@ import WireProtocol
 
 /// Brokers 1 and 2 at the ports 1 and 2. `leaders` contains the leader of each partition of topic `t`.
 final class FakeCluster {
-    let world = FakeWorld()
+    let world = FakeEnvironment()
     var brokers: [Int32: FakeBroker] = [:]
     var leaders: [Int32]
     static let topicId = Uuid(high: 7, low: 7)
@@ -32,7 +32,7 @@ final class FakeCluster {
     var announcesProducerIds = false
     var producerIds: Int64 = 100
     /// Limit of a batch, like `max.message.bytes`.
-    var messageBytesMax = Int.max
+    var maxMessageBytes = Int.max
     /// Called before each response to ListOffsets.
     var beforeOffsets: () -> Void = {}
 
@@ -46,11 +46,11 @@ final class FakeCluster {
             let broker = FakeBroker()
             brokers[id] = broker
             world.network.brokers[UInt16(id)] = broker
-            broker.on(MetadataRequest.self) { [unowned self] request, _ in .answer(self.metadata(request)) }
+            broker.on(MetadataRequest.self) { [unowned self] request, _ in .respond(self.metadata(request)) }
             broker.on(ProduceRequest.self) { [unowned self] request, _ in self.produce(request, at: id) }
             broker.on(ListOffsetsRequest.self) { [unowned self] request, _ in
                 self.beforeOffsets()
-                return .answer(self.offsets(request))
+                return .respond(self.offsets(request))
             }
         }
     }
@@ -59,7 +59,7 @@ final class FakeCluster {
         for broker in brokers.values {
             broker.on(InitProducerIdRequest.self) { [unowned self] _, _ in
                 self.producerIds += 1
-                return .answer(
+                return .respond(
                     InitProducerIdResponse {
                         $0.producerId = self.producerIds
                         $0.producerEpoch = 0
@@ -71,7 +71,7 @@ final class FakeCluster {
     func client(_ fill: (inout ClientSettings) -> Void = { _ in }) -> ClusterClient {
         var settings = ClientSettings(bootstrap: [world.address(1)])
         fill(&settings)
-        return ClusterClient(world.environment, on: world.loop, settings)
+        return ClusterClient(world.environment, on: world.loop, settings: settings)
     }
 
     private func metadata(_ request: MetadataRequest) -> MetadataResponse {
@@ -92,7 +92,10 @@ final class FakeCluster {
     private func topic(_ asked: MetadataRequest.MetadataRequestTopic) -> MetadataResponse.MetadataResponseTopic {
         MetadataResponse.MetadataResponseTopic {
             $0.name = asked.name
-            guard asked.name == "t", world.loop.now >= knownAt else { return $0.errorCode = .unknownTopicOrPartition }
+            guard asked.name == "t", world.loop.now >= knownAt else {
+                $0.errorCode = .unknownTopicOrPartition
+                return
+            }
             $0.topicId = topicId
             $0.partitions = leaders.enumerated().map { index, leader in
                 MetadataResponse.MetadataResponsePartition {
@@ -128,7 +131,7 @@ final class FakeCluster {
             }
         }
         if hangUp == .after { return .hangUp }
-        return request.acks == 0 ? .silence : .answer(response)
+        return request.acks == 0 ? .silence : .respond(response)
     }
 
     private func store(
@@ -144,23 +147,36 @@ final class FakeCluster {
                         $0.leaderId = leaders[index]; $0.leaderEpoch = 2
                     }
                 }
-                return $0.errorCode = .notLeaderOrFollower
+                $0.errorCode = .notLeaderOrFollower
+                return
             }
             if !produceErrors.isEmpty {
                 let code = produceErrors.removeFirst()
-                if code.isError { return $0.errorCode = code }
+                if code.isError {
+                    $0.errorCode = code
+                    return
+                }
             }
-            guard let bytes = data.records.slice, var batch = RecordBatch(ByteSlice(bytes.array)), batch.hasValidChecksum
-            else { return $0.errorCode = .corruptMessage }
-            guard batch.bytes.count <= messageBytesMax else { return $0.errorCode = .messageTooLarge }
+            guard let bytes = data.records.slice, var batch = RecordBatch(ByteSlice(bytes.array)),
+                batch.hasValidChecksum
+            else {
+                $0.errorCode = .corruptMessage
+                return
+            }
+            guard batch.bytes.count <= maxMessageBytes else {
+                $0.errorCode = .messageTooLarge
+                return
+            }
             if let known = logs[index].first(where: { sameSequence($0, batch) }) {
                 $0.errorCode = .none
-                return $0.baseOffset = known.header.baseOffset.rawValue
+                $0.baseOffset = known.header.baseOffset.rawValue
+                return
             }
             // A broker accepts any first sequence number of an unknown producer.
             let last = logs[index].last { $0.header.hasProducerId && $0.header.producerId == batch.header.producerId }
             if let last, last.header.lastSequence + 1 != batch.header.baseSequence {
-                return $0.errorCode = .outOfOrderSequenceNumber
+                $0.errorCode = .outOfOrderSequenceNumber
+                return
             }
             batch.assignOffset(Offset(nextOffsets[index]), epoch: LeaderEpoch(1))
             $0.baseOffset = nextOffsets[index]
@@ -182,7 +198,8 @@ final class FakeCluster {
                     $0.partitions = topic.partitions.map { partition in
                         ListOffsetsResponse.ListOffsetsPartitionResponse {
                             $0.partitionIndex = partition.partitionIndex
-                            $0.offset = partition.timestamp == -2 ? firstOffset : nextOffsets[Int(partition.partitionIndex)]
+                            $0.offset =
+                                partition.timestamp == -2 ? firstOffset : nextOffsets[Int(partition.partitionIndex)]
                         }
                     }
                 }

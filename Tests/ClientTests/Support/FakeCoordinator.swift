@@ -9,7 +9,8 @@ import WireProtocol
 
 /// The coordinator of one group. The test sets the assignments and errors.
 final class FakeCoordinator {
-    /// The assignments in the responses to SyncGroup, or to heartbeats of the protocol `consumer`. The last one repeats.
+    /// The assignments in the responses to SyncGroup, or to heartbeats of the protocol `consumer`. The last one
+    /// repeats.
     var assignments: [[Int32]]
     var heartbeat = ErrorCode.none
     /// The error code for commits.
@@ -35,29 +36,33 @@ final class FakeCoordinator {
 
     init(_ broker: FakeBroker, _ assignments: [[Int32]]) {
         self.assignments = assignments
-        broker.on(FindCoordinatorRequest.self) { request, _ in .answer(FakeCoordinator.itself(request)) }
+        broker.on(FindCoordinatorRequest.self) { request, _ in
+            .respond(FakeCoordinator.findCoordinatorResponse(request))
+        }
         broker.on(JoinGroupRequest.self) { [unowned self] request, _ in
             joins.append(request)
-            return .answer(joined(request))
+            return .respond(joinResponse(request))
         }
-        broker.on(SyncGroupRequest.self) { [unowned self] _, _ in .answer(synced()) }
+        broker.on(SyncGroupRequest.self) { [unowned self] _, _ in .respond(syncResponse()) }
         broker.on(HeartbeatRequest.self) { [unowned self] _, _ in
             let code = heartbeat
             heartbeat = .none
-            return .answer(HeartbeatResponse { $0.errorCode = code })
+            return .respond(HeartbeatResponse { $0.errorCode = code })
         }
         broker.on(OffsetCommitRequest.self, 2...8) { [unowned self] request, _ in
-            .answer(answer(to: request))
+            .respond(commitResponse(to: request))
         }
         broker.on(OffsetFetchRequest.self, 8...8) { [unowned self] request, _ in
             beforeOffsets()
-            return .answer(told(request))
+            return .respond(offsetFetchResponse(request))
         }
         broker.on(LeaveGroupRequest.self) { [unowned self] _, _ in
             leaves += 1
-            return .answer(LeaveGroupResponse())
+            return .respond(LeaveGroupResponse())
         }
-        broker.on(ConsumerGroupHeartbeatRequest.self) { [unowned self] request, _ in .answer(beaten(request)) }
+        broker.on(ConsumerGroupHeartbeatRequest.self) { [unowned self] request, _ in
+            .respond(heartbeatResponse(request))
+        }
         broker.on(FetchRequest.self) { [unowned self] request, _ in fetch(request) }
     }
 
@@ -73,7 +78,7 @@ final class FakeCoordinator {
         }
     }
 
-    static func refusal(_ partition: Int32, _ code: ErrorCode) -> FetchResponse.PartitionData {
+    static func partitionError(_ partition: Int32, _ code: ErrorCode) -> FetchResponse.PartitionData {
         FetchResponse.PartitionData {
             $0.partitionIndex = partition
             $0.errorCode = code
@@ -89,7 +94,7 @@ final class FakeCoordinator {
             found.append(next)
         }
         guard !found.isEmpty else { return .silence }
-        return .answer(
+        return .respond(
             FetchResponse {
                 $0.responses = [
                     FetchResponse.FetchableTopicResponse {
@@ -101,7 +106,7 @@ final class FakeCoordinator {
             })
     }
 
-    private func beaten(_ request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+    private func heartbeatResponse(_ request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let partitions = assignments.count > 1 ? assignments.removeFirst() : assignments[0]
         defer { target = partitions }
         return ConsumerGroupHeartbeatResponse {
@@ -121,7 +126,7 @@ final class FakeCoordinator {
         }
     }
 
-    private static func itself(_ request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    private static func findCoordinatorResponse(_ request: FindCoordinatorRequest) -> FindCoordinatorResponse {
         FindCoordinatorResponse {
             $0.coordinators = request.coordinatorKeys.map { key in
                 FindCoordinatorResponse.Coordinator {
@@ -135,7 +140,7 @@ final class FakeCoordinator {
     }
 
     /// Makes another member the leader.
-    private func joined(_ request: JoinGroupRequest) -> JoinGroupResponse {
+    private func joinResponse(_ request: JoinGroupRequest) -> JoinGroupResponse {
         JoinGroupResponse {
             $0.generationId = Int32(joins.count)
             $0.protocolType = "consumer"
@@ -145,7 +150,7 @@ final class FakeCoordinator {
         }
     }
 
-    private func synced() -> SyncGroupResponse {
+    private func syncResponse() -> SyncGroupResponse {
         let partitions = assignments.count > 1 ? assignments.removeFirst() : assignments[0]
         let assignment = ConsumerProtocolAssignment {
             $0.assignedPartitions = [
@@ -160,7 +165,7 @@ final class FakeCoordinator {
         }
     }
 
-    private func answer(to request: OffsetCommitRequest) -> OffsetCommitResponse {
+    private func commitResponse(to request: OffsetCommitRequest) -> OffsetCommitResponse {
         for partition in request.topics.flatMap(\.partitions) where !commit.isError {
             committed[partition.partitionIndex] = partition.committedOffset
             commits.append(partition.committedOffset)
@@ -180,12 +185,15 @@ final class FakeCoordinator {
         }
     }
 
-    private func told(_ request: OffsetFetchRequest) -> OffsetFetchResponse {
+    private func offsetFetchResponse(_ request: OffsetFetchRequest) -> OffsetFetchResponse {
         OffsetFetchResponse {
             $0.groups = request.groups.map { group in
                 OffsetFetchResponse.OffsetFetchResponseGroup {
                     $0.groupId = group.groupId
-                    guard !offsets.isError else { return $0.errorCode = offsets }
+                    guard !offsets.isError else {
+                        $0.errorCode = offsets
+                        return
+                    }
                     $0.topics = (group.topics ?? []).map { topic in
                         OffsetFetchResponse.OffsetFetchResponseTopics {
                             $0.name = topic.name

@@ -1,5 +1,5 @@
-// Brokers with one share group that reads topic `t`. They hold the sessions and locks of one member as Kafka does, in a simple
-// form.
+// Brokers with one share group that reads topic `t`. They hold the sessions and locks of one member as Kafka does, in a
+// simple form.
 
 import Basics
 import Bytes
@@ -21,7 +21,7 @@ final class FakeShares {
     /// The epochs of all requests to leaders in order, with the number of the broker.
     private(set) var epochs: [String] = []
     private(set) var fetches: [ShareFetchRequest] = []
-    /// What became of each offset, such as `accept`.
+    /// The last acknowledgement of each offset, excluding renewals.
     private(set) var outcomes: [Int64: AcknowledgementType] = [:]
     private(set) var renewals = 0
     var lockTimeoutMs: Int32 = 30_000
@@ -35,25 +35,33 @@ final class FakeShares {
         available = (0..<Int64(records)).map { $0 }
         for (id, broker) in cluster.brokers {
             broker.on(FindCoordinatorRequest.self) { request, _ in
-                .answer(
+                .respond(
                     FindCoordinatorResponse {
                         $0.coordinators = request.coordinatorKeys.map { key in
                             FindCoordinatorResponse.Coordinator {
-                                ($0.key, $0.nodeId, $0.host, $0.port) = (key, 1, "broker", 1)
+                                $0.key = key
+                                $0.nodeId = 1
+                                $0.host = "broker"
+                                $0.port = 1
                             }
                         }
                     })
             }
-            broker.on(ShareGroupHeartbeatRequest.self) { [unowned self] request, _ in .answer(heartbeat(request)) }
-            broker.on(ShareFetchRequest.self) { [unowned self] request, _ in .answer(fetch(request, at: id)) }
-            broker.on(ShareAcknowledgeRequest.self) { [unowned self] request, _ in .answer(acknowledge(request, at: id)) }
+            broker.on(ShareGroupHeartbeatRequest.self) { [unowned self] request, _ in .respond(heartbeat(request)) }
+            broker.on(ShareFetchRequest.self) { [unowned self] request, _ in .respond(fetch(request, at: id)) }
+            broker.on(ShareAcknowledgeRequest.self) { [unowned self] request, _ in
+                .respond(acknowledge(request, at: id))
+            }
         }
     }
 
     private func heartbeat(_ request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
         heartbeats.append(request)
         return ShareGroupHeartbeatResponse {
-            if !heartbeatErrors.isEmpty { return $0.errorCode = heartbeatErrors.removeFirst() }
+            if !heartbeatErrors.isEmpty {
+                $0.errorCode = heartbeatErrors.removeFirst()
+                return
+            }
             $0.memberId = request.memberId
             $0.memberEpoch = max(1, request.memberEpoch)
             $0.heartbeatIntervalMs = 5000
@@ -102,7 +110,9 @@ final class FakeShares {
             $0.acquisitionLockTimeoutMs = lockTimeoutMs
             $0.nodeEndpoints = [
                 ShareFetchResponse.NodeEndpoint {
-                    ($0.nodeId, $0.host, $0.port) = (cluster.leaders[0], "broker", cluster.leaders[0])
+                    $0.nodeId = cluster.leaders[0]
+                    $0.host = "broker"
+                    $0.port = cluster.leaders[0]
                 }
             ]
             $0.responses = [
@@ -124,16 +134,27 @@ final class FakeShares {
                 for batch in batches { record(batch.firstOffset, batch.lastOffset, batch.acknowledgeTypes) }
             }
             guard cluster.leaders[0] == id else {
-                $0.currentLeader = .init { ($0.leaderId, $0.leaderEpoch) = (cluster.leaders[0], 2) }
-                return $0.errorCode = .notLeaderOrFollower
+                $0.currentLeader = .init {
+                    $0.leaderId = cluster.leaders[0]
+                    $0.leaderEpoch = 2
+                }
+                $0.errorCode = .notLeaderOrFollower
+                return
             }
-            if !fetchErrors.isEmpty { return $0.errorCode = fetchErrors.removeFirst() }
+            if !fetchErrors.isEmpty {
+                $0.errorCode = fetchErrors.removeFirst()
+                return
+            }
             let acquired = available.prefix(Int(request.maxRecords))
             guard let first = acquired.first, let last = acquired.last else { return }
             available.removeFirst(acquired.count)
             $0.records = .bytes(FakeShares.batch(from: first, count: Int(last - first) + 1))
             $0.acquiredRecords = [
-                ShareFetchResponse.AcquiredRecords { ($0.firstOffset, $0.lastOffset, $0.deliveryCount) = (first, last, 1) }
+                ShareFetchResponse.AcquiredRecords {
+                    $0.firstOffset = first
+                    $0.lastOffset = last
+                    $0.deliveryCount = 1
+                }
             ]
         }
     }
@@ -166,7 +187,8 @@ final class FakeShares {
     static func batch(from offset: Int64, count: Int) -> ByteSlice {
         var builder = RecordBatchBuilder(baseOffset: Offset(offset))
         for index in 0..<count {
-            builder.append(timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice("\(offset + Int64(index))".utf8))
+            builder.append(
+                timestamp: Timestamp(milliseconds: 1), key: nil, value: ByteSlice("\(offset + Int64(index))".utf8))
         }
         guard let bytes = try? builder.finish() else { preconditionFailure("a batch") }
         return bytes

@@ -1,4 +1,4 @@
-// An event loop whose time passes only by calls of the test, so that timeouts and backoffs need no waiting.
+// An event loop whose clock the test advances, so timeouts and backoffs take no real time.
 
 import Basics
 import Bytes
@@ -7,7 +7,7 @@ import Environment
 /// Proof of `@unchecked Sendable`: a test uses its loop only on its own thread.
 final class ManualLoop: EventLoop, @unchecked Sendable {
     let index = 0
-    let buffers = BufferPool(idleBytesMax: 0)
+    let buffers = BufferPool(maxIdleBytes: 0)
     private(set) var now = Instant(nanoseconds: 0)
     private var steps: [() -> Void] = []
     private var timers: [(at: Instant, token: UInt64, action: () -> Void)] = []
@@ -18,7 +18,7 @@ final class ManualLoop: EventLoop, @unchecked Sendable {
     func post(_ message: @escaping @Sendable () -> Void) { steps.append(message) }
     func runNext(_ action: @escaping () -> Void) { steps.append(action) }
 
-    func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken {
+    func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
         nextToken += 1
         timers.append((instant, nextToken, action))
         return TimerToken(rawValue: nextToken)
@@ -32,7 +32,7 @@ final class ManualLoop: EventLoop, @unchecked Sendable {
     }
 
     /// Lets `duration` pass, timer by timer.
-    func pass(_ duration: Duration) {
+    func advance(_ duration: Duration) {
         let end = now + duration
         run()
         while let next = timers.min(by: { ($0.at, $0.token) < ($1.at, $1.token) }), next.at <= end {
@@ -45,12 +45,14 @@ final class ManualLoop: EventLoop, @unchecked Sendable {
     }
 
     /// Lets time pass until `condition` is true. Returns false after `limit`.
-    func pass(upTo limit: Duration = .seconds(600), until condition: () -> Bool) -> Bool {
+    func advance(upTo limit: Duration = .seconds(600), until condition: () -> Bool) -> Bool {
         let end = now + limit
         run()
         while !condition() {
-            guard let next = timers.min(by: { ($0.at, $0.token) < ($1.at, $1.token) }), next.at <= end else { return false }
-            pass(max(.zero, next.at - now))
+            guard let next = timers.min(by: { ($0.at, $0.token) < ($1.at, $1.token) }), next.at <= end else {
+                return false
+            }
+            advance(max(.zero, next.at - now))
         }
         return true
     }
@@ -70,8 +72,8 @@ struct NoPool: Pool {
 }
 
 struct NoFiles: FileSystem {
-    private func none(_ path: String) -> FileError { FileError(.notFound, "none", path: path) }
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File { throw none(path) }
+    private func none(_ path: String) -> FileError { FileError(.notFound, operation: "none", path: path) }
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File { throw none(path) }
     func createDirectory(_ path: String) throws(FileError) { throw none(path) }
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry] { throw none(path) }
     func attributes(_ path: String) throws(FileError) -> FileAttributes? { throw none(path) }

@@ -60,10 +60,12 @@ struct ControllerTranscript {
         }
     }
 
-    /// A heartbeat of a broker that has seen all metadata. `othersHaveSeen`: so have all others, as far as its leaders have moved.
+    /// A heartbeat of a broker that has seen all metadata. `othersHaveSeen`: so have all others, as far as its leaders
+    /// have moved.
     mutating func heartbeat(_ broker: Int32, wantsShutdown: Bool = false, othersHaveSeen: Bool = false) throws {
         let others =
-            wantsShutdown ? ", wants to shut down; the others have \(othersHaveSeen ? "" : "not ")seen the new leaders" : ""
+            wantsShutdown
+            ? ", wants to shut down; the others have \(othersHaveSeen ? "" : "not ")seen the new leaders" : ""
         try step("broker \(broker): BrokerHeartbeat\(others)") { cluster in
             let request = BrokerHeartbeatRequest {
                 $0.brokerId = broker

@@ -1,4 +1,4 @@
-// A controller with several brokers, which replays what it decides at once, and a topic whose partitions tests look at.
+// A test controller with several brokers and one topic under test. Records are replayed immediately.
 
 import Basics
 import ClusterImage
@@ -13,7 +13,7 @@ struct ReplicatedCluster {
     /// All records that were committed, in order.
     private(set) var records: [VersionedRecord] = []
 
-    /// `racks`: of brokers 1, 2, 3 and so on; nil for one that has none. All of them live.
+    /// `racks` holds the racks of brokers 1, 2, 3 and so on, with nil for no rack. All brokers are alive.
     init(
         brokers: Int = 3, racks: [String?]? = nil, eligible: Int16 = 1, _ settings: [String: String] = [:]
     ) throws {
@@ -27,7 +27,7 @@ struct ReplicatedCluster {
             $0.name = "eligible.leader.replicas.version"
             $0.featureLevel = eligible
         }
-        commit([VersionedRecord(.featureLevel(level), 0)])
+        commit([VersionedRecord(.featureLevel(level), version: 0)])
         for id in 1...brokers { start(Int32(id), rack: racks?[id - 1]) }
     }
 
@@ -53,7 +53,9 @@ struct ReplicatedCluster {
             $0.brokerEpoch = controller.image.brokers[broker]?.epoch ?? -1
             $0.fenced = 1
         }
-        commit(controller.partitionsFenced(from: broker) + [VersionedRecord(.brokerRegistrationChange(change), 0)])
+        commit(
+            controller.partitionsFenced(from: broker) + [VersionedRecord(.brokerRegistrationChange(change), version: 0)]
+        )
     }
 
     mutating func shutDown(_ id: Int32) {
@@ -63,7 +65,8 @@ struct ReplicatedCluster {
             $0.brokerEpoch = controller.image.brokers[broker]?.epoch ?? -1
             $0.inControlledShutdown = 1
         }
-        commit([VersionedRecord(.brokerRegistrationChange(change), 1)] + controller.partitionsMovedFrom(broker))
+        commit(
+            [VersionedRecord(.brokerRegistrationChange(change), version: 1)] + controller.partitionsMovedFrom(broker))
     }
 
     /// Makes a topic with these replicas, which tests look at from then on.
@@ -99,7 +102,7 @@ struct ReplicatedCluster {
         try #require(controller.image.topics[topic]?.partitions[index])
     }
 
-    /// The leader asks for another in-sync set, on what it knows.
+    /// Sends an AlterPartition request as the leader.
     mutating func alter(
         _ inSync: [Int32], by broker: Int32? = nil, leaderEpoch: Int32? = nil, partitionEpoch: Int32? = nil,
         epochs: [Int32: Int64] = [:], recovers: Bool = false
@@ -134,7 +137,8 @@ struct ReplicatedCluster {
         return decision.reply.topics[0].partitions[0]
     }
 
-    mutating func reassign(_ replicas: [Int32]?, mayChangeFactor: Bool = true, limits: [NodeId: Int] = [:]) -> ErrorCode {
+    mutating func reassign(_ replicas: [Int32]?, mayChangeFactor: Bool = true, limits: [NodeId: Int] = [:]) -> ErrorCode
+    {
         let name = controller.image.topics[topic]?.name ?? "t"
         let decision = controller.alterReassignments(
             AlterPartitionReassignmentsRequest {

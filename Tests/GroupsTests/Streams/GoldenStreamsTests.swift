@@ -12,7 +12,8 @@ import WireProtocol
 @Suite struct GoldenStreamsTests {
     @Test func `every recorded frame is encoded again to the same bytes`() throws {
         func check<Request: RequestMessage>(_ type: Request.Type, _ exchange: RecordedStreams.Exchange) throws {
-            let (version, (request, response)) = (try exchange.header.requestApiVersion, try exchange.decoded(type))
+            let version = try exchange.header.requestApiVersion
+            let (request, response) = try exchange.decoded(type)
             for (message, frame) in [(request as any WireStruct, exchange.request), (response, exchange.response)] {
                 var writer = ByteWriter(capacity: frame.count)
                 message.write(to: &writer, version: version)
@@ -27,13 +28,14 @@ import WireProtocol
         }
     }
 
-    @Test func `the conversations get the responses of Kafka, and leave its records`() throws {
+    @Test func `replayed requests produce Kafka's responses and records`() throws {
         let replay = try StreamsReplay()
         for text in replay.unexplained { Issue.record("\(text)") }
         #expect(replay.count == 497)
         for kind in StreamsDifference.allCases { #expect(replay.differences[kind] ?? [] == kind.exchanges, "\(kind)") }
 
-        let (found, recorded) = (Self.byGroup(replay.coordinator.log), Self.byGroup(try RecordedStreams.log.map { try $0.record }))
+        let found = Self.byGroup(replay.coordinator.log)
+        let recorded = Self.byGroup(try RecordedStreams.log.map { try $0.record })
         // The log ends before the last two scenarios, and the conversation of `late` was not kept.
         let groups = recorded.keys.filter { $0 != "late" }.sorted()
         #expect(groups.count == 25)
@@ -45,14 +47,17 @@ import WireProtocol
             // The members of these groups were still there when the log ended.
             #expect(["half", "away2"].contains(group) || ours.count == theirs.count, "\(group)")
             #expect(ours.count >= theirs.count, "\(group)")
-            // The sessions of its last two members ended in the same moment, after a restart: either may be removed first.
+            // The sessions of its last two members ended in the same moment, after a restart: either may be removed
+            // first.
             if group == "alive" { ours = Array(ours.prefix { $0 != .memberCurrent("b", nil) }) }
-            if let (one, other) = zip(ours, theirs).first(where: { $0 != $1 }) { Issue.record("\(group): \(contrast(one, other))") }
+            if let (one, other) = zip(ours, theirs).first(where: { $0 != $1 }) {
+                Issue.record("\(group): \(contrast(one, other))")
+            }
         }
     }
 
-    /// The records of each streams group, without the times of the wall clock, what the plug-in for descriptions wrote, and the order of
-    /// hash tables.
+    /// The records of each streams group, ignoring wall-clock times, topology description plug-in output and hash table
+    /// order.
     private static func byGroup(_ log: [GroupRecord]) -> [String: [StreamsRecord]] {
         var groups: [String: [StreamsRecord]] = [:]
         var epochs: [String: Int32] = [:]
@@ -81,7 +86,7 @@ import WireProtocol
         return groups
     }
 
-    @Test func `the records of Kafka are written again as they were`() throws {
+    @Test func `Kafka's records round-trip`() throws {
         var count = 0
         for line in try RecordedStreams.log {
             let record = try line.record
@@ -92,15 +97,21 @@ import WireProtocol
         #expect(count > 500)
     }
 
-    @Test(arguments: [false, true]) func `a rebalance that Kafka has begun goes on, also after compaction`(isCompacted: Bool) throws
-    {
-        let (former, description) = (TestCoordinator(topics: []), try RecordedStreams.description)
+    @Test(arguments: [false, true]) func `a rebalance started by Kafka resumes, even after compaction`(
+        isCompacted: Bool
+    ) throws {
+        let former = TestCoordinator(topics: [])
+        let description = try RecordedStreams.description
         for (name, topic) in description.topics { former.createTopic(name, topic.partitions, id: Uuid(topic.id)) }
         let lines = try RecordedStreams.log
         let last = Dictionary(lines.enumerated().map { ($1.key, $0) }) { _, later in later }
-        former.log = try lines.enumerated().filter { !isCompacted || last[$1.key] == $0 && $1.value != nil }.map { try $1.record }
+        former.log = try lines.enumerated().filter { !isCompacted || last[$1.key] == $0 && $1.value != nil }.map {
+            try $1.record
+        }
         let coordinator = former.reloaded()
-        let listed: ListGroupsResponse = try coordinator.ask { $0.listGroups(ListGroupsRequest(), $1, $2) }
+        let listed: ListGroupsResponse = try coordinator.ask {
+            $0.listGroups(ListGroupsRequest(), token: $1, moment: $2)
+        }
         #expect(
             listed.groups.map { [$0.groupId, $0.groupType, $0.groupState] }
                 == description.groups.map { [$0.groupId, $0.groupType, $0.groupState] })
@@ -113,11 +124,13 @@ import WireProtocol
         }
         // The hash of the topics is Kafka's, so that the epoch stays.
         #expect(try beat("c", 5) == "0 5 -")
-        #expect(try beat("a", 3, owned: [TaskId("0", 0): .active, TaskId("1", 0): .active]) == "0 5 0_0 1_0")
+        #expect(
+            try beat("a", 3, owned: [TaskId("0", partition: 0): .active, TaskId("1", partition: 0): .active])
+                == "0 5 0_0 1_0")
         #expect(try beat("b", 4) == "0 5 0_2 1_2")
         #expect(try beat("c", 5) == "0 5 0_1 1_1")
         #expect(try coordinator.describeStreams("half").groupState == "Stable")
-        coordinator.pass(.seconds(46))
+        coordinator.advance(.seconds(46))
         #expect(try coordinator.describeStreams("away2").groupState == "Empty")
     }
 }

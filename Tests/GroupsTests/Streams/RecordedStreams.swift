@@ -1,4 +1,4 @@
-// The conversations of Kafka Streams programs with a real Kafka, and what its coordinator wrote meanwhile.
+// Recorded traffic between Kafka Streams applications and Apache Kafka, and the records that its coordinator wrote.
 
 import Basics
 import Bytes
@@ -25,11 +25,17 @@ enum RecordedStreams {
         }
 
         /// All recorded versions are flexible.
-        func decoded<Request: RequestMessage>(_ type: Request.Type) throws -> (request: Request, response: Request.Response) {
-            var (asked, answered) = (ByteReader(ByteSlice(Array(request))), ByteReader(ByteSlice(Array(response))))
+        func decoded<Request: RequestMessage>(_ type: Request.Type) throws -> (
+            request: Request, response: Request.Response
+        ) {
+            var asked = ByteReader(ByteSlice(Array(request)))
+            var answered = ByteReader(ByteSlice(Array(response)))
             let version = try RequestHeader(checking: &asked, version: 2).requestApiVersion
             _ = try ResponseHeader(checking: &answered, version: 1)
-            return (try Request(checking: &asked, version: version), try Request.Response(checking: &answered, version: version))
+            return (
+                try Request(checking: &asked, version: version),
+                try Request.Response(checking: &answered, version: version)
+            )
         }
     }
 
@@ -38,11 +44,13 @@ enum RecordedStreams {
         var value: Data?
 
         var record: GroupRecord {
-            get throws { try GroupRecord(key: ByteSlice(Array(key ?? Data())), value: value.map { ByteSlice(Array($0)) }) }
+            get throws {
+                try GroupRecord(key: ByteSlice(Array(key ?? Data())), value: value.map { ByteSlice(Array($0)) })
+            }
         }
     }
 
-    /// What Kafka says after a start on its folder.
+    /// Kafka's responses after a restart on the same data directory.
     struct Description: Decodable {
         struct Topic: Decodable {
             var id: String
@@ -65,7 +73,9 @@ enum RecordedStreams {
     static var log: [Line] { get throws { try lines("streams-records.ndjson") } }
 
     static var description: Description {
-        get throws { try JSONDecoder().decode(Description.self, from: Data(try Recorded.bytes("expected-admin-streams.json"))) }
+        get throws {
+            try JSONDecoder().decode(Description.self, from: Data(try Recorded.bytes("expected-admin-streams.json")))
+        }
     }
 
     private static func lines<Value: Decodable>(_ name: String) throws -> [Value] {

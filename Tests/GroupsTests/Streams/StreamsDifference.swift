@@ -1,10 +1,11 @@
-// Where Martlet responds to the recorded requests of Kafka Streams otherwise than Kafka did, and why.
+// The known differences between Martlet's and Kafka's responses to recorded Kafka Streams requests, with reasons.
 
 import WireProtocol
 
 enum StreamsDifference: CaseIterable {
-    /// A member that reports other tasks than it should have gets them again. Kafka sends tasks only once: a member whose response was
-    /// lost does not run them until the next rebalance. Java's client ignores an assignment that it knows.
+    /// A member that reports other tasks than it should have gets them again. Kafka sends tasks only once: a member
+    /// whose response was lost does not run them until the next rebalance. Java's client ignores an assignment that it
+    /// knows.
     case tasksAgain
     /// The names of missing topics are sorted. Kafka has them in the order of a hash table.
     case orderOfNames
@@ -12,15 +13,16 @@ enum StreamsDifference: CaseIterable {
     case existingTopics
     /// A subtopology that comes twice makes the topology invalid. Kafka fails with UNKNOWN_SERVER_ERROR.
     case subtopologyTwice
-    /// In these scenarios Kafka had a plug-in that keeps descriptions of topologies. Martlet responds as Kafka does without one.
+    /// In these scenarios Kafka had a plug-in that keeps descriptions of topologies. Martlet responds as Kafka does
+    /// without one.
     case plugIn
     /// After a restart Kafka describes internal topics without their partitions for a while.
     case partitionsAfterLoad
     /// The refusal of a new topology also says how to replace it.
     case topologyAdvice
 
-    /// Groups whose log has one more target assignment: at the end of the initial delay Kafka makes none if the group has had only the
-    /// heartbeat that created it. No response differs by that.
+    /// Groups whose log has one more target assignment: at the end of the initial delay Kafka makes none if the group
+    /// has had only the heartbeat that created it. No response differs by that.
     static let earlyTargets: Set = ["alive", "c-bad", "c-none", "fixed", "half", "mismatch"]
 
     /// The exchanges with this difference.
@@ -37,8 +39,9 @@ enum StreamsDifference: CaseIterable {
     }
 
     /// Changes Kafka's response by this difference.
-    static func mend(
-        _ kind: StreamsDifference, _ recorded: inout StreamsGroupHeartbeatResponse, _ found: StreamsGroupHeartbeatResponse
+    static func normalize(
+        _ kind: StreamsDifference, _ recorded: inout StreamsGroupHeartbeatResponse,
+        _ found: StreamsGroupHeartbeatResponse
     ) {
         func change(_ detail: (String) -> String) {
             for (index, status) in (recorded.status ?? []).enumerated() where status.statusCode == 3 {
@@ -47,7 +50,8 @@ enum StreamsDifference: CaseIterable {
         }
         switch kind {
         case .tasksAgain where recorded.activeTasks == nil:
-            (recorded.activeTasks, recorded.standbyTasks) = (found.activeTasks, found.standbyTasks)
+            recorded.activeTasks = found.activeTasks
+            recorded.standbyTasks = found.standbyTasks
             recorded.warmupTasks = found.warmupTasks
         case .orderOfNames:
             change { detail in
@@ -57,7 +61,8 @@ enum StreamsDifference: CaseIterable {
             }
         case .existingTopics: change { String($0.split(separator: "; Creation failed")[0]) }
         case .subtopologyTwice where recorded.errorCode == .unknownServerError:
-            (recorded.errorCode, recorded.errorMessage) = (.streamsInvalidTopology, "Subtopology 0 comes twice in the topology.")
+            recorded.errorCode = .streamsInvalidTopology
+            recorded.errorMessage = "Subtopology 0 comes twice in the topology."
         case .topologyAdvice:
             guard let kafka = recorded.errorMessage, let ours = found.errorMessage else { break }
             if ours.hasPrefix(kafka), ours.contains("martlet group delete") { recorded.errorMessage = ours }
@@ -66,7 +71,7 @@ enum StreamsDifference: CaseIterable {
         }
     }
 
-    static func mend(
+    static func normalize(
         _ kind: StreamsDifference, _ recorded: inout StreamsGroupDescribeResponse.DescribedGroup,
         _ found: StreamsGroupDescribeResponse.DescribedGroup
     ) {
@@ -80,6 +85,7 @@ enum StreamsDifference: CaseIterable {
             if recorded.topology == topology { recorded.topology = found.topology }
         }
         guard kind == .plugIn, recorded.topologyDescription != nil else { return }
-        (recorded.topologyDescription, recorded.topologyDescriptionStatus) = (nil, 1)
+        recorded.topologyDescription = nil
+        recorded.topologyDescriptionStatus = 1
     }
 }

@@ -1,4 +1,4 @@
-// What tests of streams groups ask of a coordinator, and the topologies that they use.
+// Coordinator helpers and topologies for streams group tests.
 
 import Basics
 import ClusterImage
@@ -12,9 +12,11 @@ extension Heartbeat.Topology {
     /// One subtopology without state that reads `t`.
     static let plain = Heartbeat.Topology { $0.subtopologies = [.part("0", reads: ["t"])] }
 
-    /// A count of words: `t` is repartitioned into `r`, whose reader keeps its state in `c`.
+    /// A word count: `t` is repartitioned into `r`, whose consumer keeps its state in `c`.
     static let counts = Heartbeat.Topology {
-        $0.subtopologies = [.part("0", reads: ["t"], writes: ["r"]), .part("1", repartitions: ["r": 0], changelogs: ["c"])]
+        $0.subtopologies = [
+            .part("0", reads: ["t"], writes: ["r"]), .part("1", repartitions: ["r": 0], changelogs: ["c"]),
+        ]
     }
 }
 
@@ -25,8 +27,15 @@ extension Heartbeat.Subtopology {
         changelogs: [String] = [], isJoin: Bool = false
     ) -> Heartbeat.Subtopology {
         Heartbeat.Subtopology {
-            ($0.subtopologyId, $0.sourceTopics, $0.repartitionSinkTopics) = (id, reads, writes)
-            $0.repartitionSourceTopics = repartitions.map { name, count in .init { ($0.name, $0.partitions) = (name, count) } }
+            $0.subtopologyId = id
+            $0.sourceTopics = reads
+            $0.repartitionSinkTopics = writes
+            $0.repartitionSourceTopics = repartitions.map { name, count in
+                .init {
+                    $0.name = name
+                    $0.partitions = count
+                }
+            }
             $0.stateChangelogTopics = changelogs.map { name in .init { $0.name = name } }
             guard isJoin else { return }
             $0.copartitionGroups = [
@@ -43,10 +52,19 @@ extension Heartbeat {
     /// A heartbeat to the group `g`. A member that joins is a process of its own.
     init(_ member: String, _ epoch: Int32, owned: Tasks? = nil, topology: Topology = .plain, instance: String? = nil) {
         self.init()
-        (groupId, memberId, memberEpoch, instanceId) = ("g", member, epoch, instance)
-        if epoch == 0 { (rebalanceTimeoutMs, self.topology, processId) = (30_000, topology, "process-\(member)") }
+        groupId = "g"
+        memberId = member
+        memberEpoch = epoch
+        instanceId = instance
+        if epoch == 0 {
+            rebalanceTimeoutMs = 30_000
+            self.topology = topology
+            processId = "process-\(member)"
+        }
         guard let owned = epoch == 0 ? [:] : owned else { return }
-        (activeTasks, standbyTasks, warmupTasks) = (owned.listed(.active), owned.listed(.standby), owned.listed(.warmup))
+        activeTasks = owned.listed(.active)
+        standbyTasks = owned.listed(.standby)
+        warmupTasks = owned.listed(.warmup)
     }
 }
 
@@ -72,7 +90,8 @@ extension TestCoordinator {
         -> TestCoordinator
     {
         let coordinator = TestCoordinator(topics: []) {
-            ($0.streams.initialRebalanceDelay, $0.streams.assignmentInterval) = (.zero, .zero)
+            $0.streams.initialRebalanceDelay = .zero
+            $0.streams.assignmentInterval = .zero
             change(&$0)
         }
         for (name, count) in topics { coordinator.createTopic(name, count) }
@@ -83,36 +102,46 @@ extension TestCoordinator {
     func ask<Reply>(_ decide: (inout GroupCoordinator, ReplyToken<Reply>, Moment) -> GroupResult) throws -> Reply {
         let token = ReplyToken<Reply>(token())
         let result = decide(&core, token, moment)
-        take(result)
-        guard let reply = result.reply(to: token) else { throw Unanswered() }
+        apply(result)
+        guard let reply = result.reply(to: token) else { throw MissingResponse() }
         return reply
     }
 
-    private struct Unanswered: Error {}
+    private struct MissingResponse: Error {}
 
     @discardableResult
     func send(_ request: Heartbeat, by client: GroupClient? = nil) throws -> StreamsHeartbeatReply {
         let client = client ?? self.client(1)
-        return try ask { $0.streamsGroupHeartbeat(request, client, $1, $2) }
+        return try ask { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
     }
 
-    func describeStreams(_ groupId: String = "g", inWords: Bool = false) throws -> StreamsGroupDescribeResponse.DescribedGroup {
-        try ask { core, token, _ in core.describeStreamsGroup(groupId, wantsTopologyDescription: inWords, token) }
+    func describeStreams(_ groupId: String = "g", inWords: Bool = false) throws
+        -> StreamsGroupDescribeResponse.DescribedGroup
+    {
+        try ask { core, token, _ in core.describeStreamsGroup(groupId, wantsTopologyDescription: inWords, token: token)
+        }
     }
 
     func changeImage(_ change: (inout ClusterImage) -> Void) {
         var image = core.image
         change(&image)
-        take(core.applyImage(image, moment))
+        apply(core.applyImage(image, moment: moment))
     }
 
     func createTopic(_ name: String, _ count: Int32, id: Uuid? = nil) {
-        changeImage { ConsumerHarness.add(id ?? Uuid(high: 7, low: UInt64($0.endOffset.rawValue)), name, count, to: &$0) }
+        changeImage {
+            ConsumerHarness.add(id ?? Uuid(high: 7, low: UInt64($0.endOffset.rawValue)), name, count, to: &$0)
+        }
     }
 
-    /// Sets a key of a group's configuration, or removes it.
+    /// Sets or removes a group setting.
     func configure(_ groupId: String, _ key: String, _ value: String?) {
-        let record = ConfigRecord { ($0.resourceType, $0.resourceName, $0.name, $0.value) = (32, groupId, key, value) }
+        let record = ConfigRecord {
+            $0.resourceType = 32
+            $0.resourceName = groupId
+            $0.name = key
+            $0.value = value
+        }
         changeImage { $0.replay(.config(record), at: $0.endOffset) }
     }
 }

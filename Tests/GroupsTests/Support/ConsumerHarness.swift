@@ -14,7 +14,7 @@ final class ConsumerHarness {
     var wallClock: Int64 = 1_000_000
     /// All records that were emitted, in order.
     var records: [GroupRecord] = []
-    /// What the group became when it ceased to be a consumer group.
+    /// The classic group that resulted from a downgrade.
     var classic: ClassicMembers?
     private var tokens: UInt64 = 0
     private var newIds: UInt64 = 0
@@ -27,13 +27,13 @@ final class ConsumerHarness {
         }
     }
 
-    /// The id of the topic at a place of the list.
+    /// The ID of the topic at an index.
     static func id(_ index: Int) -> Uuid { Uuid(high: 5, low: UInt64(index)) }
 
     var context: GroupContext {
         GroupContext(
             SharedGroupContext(image: image, settings: settings),
-            Moment(now: now, wallClock: Timestamp(milliseconds: wallClock)))
+            moment: Moment(now: now, wallClock: Timestamp(milliseconds: wallClock)))
     }
 
     func client(_ version: Int16, _ id: String = "client") -> GroupClient {
@@ -46,7 +46,7 @@ final class ConsumerHarness {
         return RequestNumber(tokens)
     }
 
-    /// Sends one heartbeat and takes its answer.
+    /// Sends one heartbeat and returns the response.
     func send(
         version: Int16 = 1, client: String = "client", _ fill: (inout ConsumerGroupHeartbeatRequest) -> Void
     ) -> ConsumerGroupHeartbeatResponse {
@@ -54,7 +54,10 @@ final class ConsumerHarness {
         if request.groupId.isEmpty { request.groupId = "g" }
         var step = GroupResult()
         let token = token()
-        classic = group.heartbeat(request, self.client(version, client), ReplyToken(token), context, &step) ?? classic
+        classic =
+            group.heartbeat(
+                request, client: self.client(version, client), token: ReplyToken(token), context: context, result: &step
+            ) ?? classic
         records += step.records
         #expect(step.replies.map(\.request) == [token])
         guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
@@ -79,8 +82,8 @@ final class ConsumerHarness {
         }
     }
 
-    /// A heartbeat with nothing new but what the member has.
-    func beat(
+    /// Sends a heartbeat that reports only the owned partitions.
+    func heartbeat(
         _ memberId: String, _ epoch: Int32, owned: TopicAssignment? = nil, instance: String? = nil
     ) -> ConsumerGroupHeartbeatResponse {
         send {
@@ -100,7 +103,7 @@ final class ConsumerHarness {
         }
     }
 
-    /// Lets time pass, and the group do what is due on the way.
+    /// Advances the clock and fires the group's timers.
     func wait(_ duration: Duration) {
         let end = now + duration
         while let due = group.nextDeadline, due <= end {
@@ -112,7 +115,7 @@ final class ConsumerHarness {
 
     func tick() {
         var step = GroupResult()
-        classic = group.tick(context, &step) ?? classic
+        classic = group.tick(context, result: &step) ?? classic
         records += step.records
     }
 
@@ -125,7 +128,8 @@ final class ConsumerHarness {
     func change(_ change: (inout ClusterImage) -> Void) {
         let before = image
         change(&image)
-        group.topicsChanged(TopicChanges(from: before, to: image, ImageChanges(from: before, to: image)), image)
+        group.topicsChanged(
+            TopicChanges(from: before, to: image, changes: ImageChanges(from: before, to: image)), image: image)
     }
 
     /// A group to which all records were replayed.
@@ -171,7 +175,7 @@ final class ConsumerHarness {
 }
 
 extension ConsumerGroupHeartbeatResponse {
-    /// What the member is given; nil if the answer says nothing of it.
+    /// The assigned partitions, or nil if the response has no assignment.
     var partitions: TopicAssignment? {
         assignment.map { assignment in
             Dictionary(assignment.topicPartitions.map { ($0.topicId, $0.partitions) }) { first, _ in first }
@@ -180,7 +184,7 @@ extension ConsumerGroupHeartbeatResponse {
 }
 
 extension GroupRecord {
-    /// The kind of the record and whom it is about, with a minus for a tombstone.
+    /// The record's type and subject, prefixed with a minus for a tombstone.
     var brief: String {
         switch self {
         case .consumerGroup(_, let value): value.map { "epoch \($0.epoch)" } ?? "-epoch"

@@ -1,5 +1,5 @@
-// A group coordinator whose requests, records and responses are written to a transcript. Members have short names there: the
-// ids of classic members are random.
+// A group coordinator whose requests, records and responses are written to a transcript. Members have short names
+// there: the ids of classic members are random.
 
 import Basics
 import Bytes
@@ -26,15 +26,17 @@ final class GroupTranscript {
         coordinator = TestCoordinator(topics: []) { $0.consumer.assignmentInterval = .zero }
         var image = coordinator.core.image
         ConsumerHarness.add(GroupTranscript.topic, "t", 4, to: &image)
-        coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
+        coordinator.apply(coordinator.core.applyImage(image, moment: coordinator.moment))
     }
 
     private static let topic = Uuid(high: 1, low: 1)
 
-    /// Sends a request, and writes down the records and the responses that it led to, also those to requests that waited.
+    /// Sends a request, and writes down the records and the responses that it led to, also those to requests that
+    /// waited.
     private func step(_ request: String, _ body: () -> Void) {
         text.step(request)
-        let (count, last) = (coordinator.log.count, coordinator.lastToken)
+        let count = coordinator.log.count
+        let last = coordinator.lastToken
         body()
         // "A: JoinGroup, generation 1" gets the "JoinGroup response to A".
         let words = request.split(separator: ":", maxSplits: 1)
@@ -48,13 +50,16 @@ final class GroupTranscript {
         }
     }
 
-    func wait(_ duration: Duration) { step("wait \(duration)") { coordinator.pass(duration) } }
+    func wait(_ duration: Duration) { step("wait \(duration)") { coordinator.advance(duration) } }
 
     // MARK: Classic members
 
     func join(_ name: String, instance: String? = nil, isBack: Bool = false) {
         let id = isBack ? "" : ids[name] ?? ""
-        step("\(name): JoinGroup" + (instance.map { ", group.instance.id \($0)" } ?? "") + (id.isEmpty ? ", no member id" : "")) {
+        step(
+            "\(name): JoinGroup" + (instance.map { ", group.instance.id \($0)" } ?? "")
+                + (id.isEmpty ? ", no member id" : "")
+        ) {
             let token = coordinator.join("g", id, instance: instance)
             guard let response = coordinator.replies[token] as? JoinGroupResponse, ids[name] != response.memberId else {
                 return known(name, instance)
@@ -65,7 +70,9 @@ final class GroupTranscript {
 
     /// A static member that waits has its id in the group already.
     private func known(_ name: String, _ instance: String?) {
-        guard let instance, let member = coordinator.describe()?.members.first(where: { $0.groupInstanceId == instance }) else {
+        guard let instance,
+            let member = coordinator.describe()?.members.first(where: { $0.groupInstanceId == instance })
+        else {
             return
         }
         learn(member.memberId, name)
@@ -111,8 +118,9 @@ final class GroupTranscript {
                 }
             }
             let token = coordinator.token()
-            coordinator.take(
-                coordinator.core.consumerGroupHeartbeat(request, coordinator.client(1), ReplyToken(token), coordinator.moment))
+            coordinator.apply(
+                coordinator.core.consumerGroupHeartbeat(
+                    request, client: coordinator.client(1), token: ReplyToken(token), moment: coordinator.moment))
         }
     }
 
@@ -124,7 +132,8 @@ final class GroupTranscript {
 
     // MARK: Members of streams groups
 
-    /// A StreamsGroupHeartbeat of a program that counts words. With `reports` the member has done what the last response said.
+    /// A StreamsGroupHeartbeat of a program that counts words. With `reports` the member has done what the last
+    /// response said.
     func streamsHeartbeat(_ name: String, _ epoch: Int32, reports: Bool = false, process: String? = nil) {
         let owned = reports ? tasks[name] ?? [:] : nil
         var request = Heartbeat(name, epoch, owned: owned, topology: .counts)
@@ -145,17 +154,19 @@ final class GroupTranscript {
         case .target(let value?): return "TargetAssignmentMetadata epoch \(value.assignmentEpoch)"
         case .member(let id, let value): return "MemberMetadata \(id): \(value?.processId ?? "deleted")"
         case .memberTarget(let id, let value?):
-            return "TargetAssignmentMember \(id): \(Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: []).text)"
+            return
+                "TargetAssignmentMember \(id): \(Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: []).text)"
         case .memberCurrent(let id, let value?):
             let assigned = Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: [])
             let revoking = Tasks(
                 active: value.activeTasksPendingRevocation, standby: value.standbyTasksPendingRevocation, warmup: [])
-            return "CurrentMemberAssignment \(id): epoch \(value.memberEpoch); assigned \(assigned.text); revoking \(revoking.text)"
+            return
+                "CurrentMemberAssignment \(id): epoch \(value.memberEpoch); assigned \(assigned.text); revoking \(revoking.text)"
         default: return nil
         }
     }
 
-    // MARK: Words
+    // MARK: Formatting
 
     private func name(_ id: String) -> String { names[id] ?? id }
 
@@ -165,7 +176,8 @@ final class GroupTranscript {
 
     private func summary(of record: GroupRecord) -> String? {
         switch record {
-        case .offset(let key, let value): "OffsetCommit \(key.topic)-\(key.partition): \(value.map { "\($0.offset)" } ?? "deleted")"
+        case .offset(let key, let value):
+            "OffsetCommit \(key.topic)-\(key.partition): \(value.map { "\($0.offset)" } ?? "deleted")"
         case .classicGroup(_, let value?):
             "GroupMetadata generation \(value.generation), members"
                 + (value.members.isEmpty ? " none" : value.members.map { " \(name($0.memberId))" }.joined())
@@ -189,23 +201,30 @@ final class GroupTranscript {
         switch reply {
         case let response as JoinGroupResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
-            let members = response.members.isEmpty ? "" : ", members" + response.members.map { " \(name($0.memberId))" }.joined()
+            let members =
+                response.members.isEmpty ? "" : ", members" + response.members.map { " \(name($0.memberId))" }.joined()
             return "generation \(response.generationId), leader \(name(response.leader))\(members)"
                 + (response.skipAssignment ? ", skips the assignment" : "")
         case let response as SyncGroupResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             return "assignment \(String(decoding: response.assignment.array, as: UTF8.self))"
         case let response as HeartbeatResponse: return "\(response.errorCode)"
-        case let response as LeaveGroupResponse: return response.members.map { "\($0.errorCode)" }.joined(separator: ", ")
+        case let response as LeaveGroupResponse:
+            return response.members.map { "\($0.errorCode)" }.joined(separator: ", ")
         case let topics as [OffsetCommit.Topic]: return topics.flatMap(\.partitions).map { "\($0.error)" }.joined()
         case let response as ConsumerGroupHeartbeatResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
-            let assignment = response.assignment.map { ", assignment \(list($0.topicPartitions.flatMap(\.partitions)))" } ?? ""
+            let assignment =
+                response.assignment.map { ", assignment \(list($0.topicPartitions.flatMap(\.partitions)))" } ?? ""
             return "member epoch \(response.memberEpoch)\(assignment)"
         case let reply as StreamsHeartbeatReply:
             guard reply.response.errorCode == .none else { return "\(reply.response.errorCode)" }
-            let parts = ["member epoch \(reply.response.memberEpoch)"] + (reply.response.tasks.map { ["tasks \($0.text)"] } ?? [])
-            let created = reply.topicsToCreate.map { "the broker creates \($0.name) with \($0.numPartitions) partitions" }
+            let parts =
+                ["member epoch \(reply.response.memberEpoch)"]
+                + (reply.response.tasks.map { ["tasks \($0.text)"] } ?? [])
+            let created = reply.topicsToCreate.map {
+                "the broker creates \($0.name) with \($0.numPartitions) partitions"
+            }
             return (parts + reply.response.details + created).joined(separator: "; ")
         default: return "\(reply)"
         }

@@ -18,7 +18,7 @@ extension TestCoordinator {
             $0.subscribedTopicNames = topics
         }
         let token = token()
-        take(core.shareGroupHeartbeat(request, client(1, member), ReplyToken(token), moment))
+        apply(core.shareGroupHeartbeat(request, client: client(1, member), token: ReplyToken(token), moment: moment))
         guard
             let (response, initialization) = (replies[token.number] as? ShareHeartbeatReply).map({
                 ($0.response, $0.initialization)
@@ -29,14 +29,16 @@ extension TestCoordinator {
         return (response, initialization)
     }
 
-    /// Reports that the share coordinator has begun these states.
+    /// Reports that the share coordinator has initialized these states.
     func begin(_ initialization: ShareInitialization?, former: Int32? = nil) {
         guard let initialization else { return }
         let done = former == nil ? initialization.starts.mapValues { Set($0.keys) } : [:]
-        take(core.endShareInitialization(initialization, done: done, former: former, ReplyToken(token()), moment))
+        apply(
+            core.endShareInitialization(
+                initialization, done: done, conflictingEpoch: former, token: ReplyToken(token()), moment: moment))
     }
 
-    /// Lets members send heartbeats until nothing changes. Returns what each has.
+    /// Sends heartbeats until the group is stable. Returns each member's assignment.
     func settle(_ members: [String], _ topics: [String] = ["t"]) -> [String: [String: [Int32]]] {
         var epochs: [String: Int32] = [:]
         var owned: [String: [String: [Int32]]] = [:]
@@ -48,7 +50,7 @@ extension TestCoordinator {
                 if let assignment = beat.response.assignment { owned[member] = byName(assignment.topicPartitions) }
                 begin(beat.initialization)
             }
-            pass(.seconds(5))
+            advance(.seconds(5))
         }
         return owned
     }
@@ -71,6 +73,6 @@ extension TestCoordinator {
             }
             image.replay(.partition(record), at: Offset(image.endOffset.rawValue + 1))
         }
-        take(core.applyImage(image, moment))
+        apply(core.applyImage(image, moment: moment))
     }
 }

@@ -22,14 +22,14 @@ final class TestCoordinator {
     var core: GroupCoordinator
     var now = Instant(nanoseconds: 0)
     var wallClock = Timestamp(milliseconds: 1_000_000)
-    /// The wall clock as it is believed, if it is not.
+    /// The time used for expiry when the wall clock is not trusted.
     var expiryClock: Timestamp?
     /// Records are committed as soon as they are written.
     var commits = true
-    /// New records join the last batch, as those of one turn of the event loop do.
+    /// Whether new records join the last batch, as within one event-loop iteration.
     var joinsBatch = false
     private(set) var batch: UInt64 = 0
-    /// All that was written, in order.
+    /// All written records, in order.
     var log: [GroupRecord] = []
     /// Replies by the number of their request.
     private(set) var replies: [UInt64: any Sendable] = [:]
@@ -43,7 +43,7 @@ final class TestCoordinator {
         settings.initialRebalanceDelay = .zero
         change(&settings)
         core = GroupCoordinator(image: TestCoordinator.image(topics), settings: settings)
-        take(core.loaded(moment))
+        apply(core.loaded(moment))
     }
 
     static func image(_ topics: [String]) -> ClusterImage {
@@ -58,12 +58,12 @@ final class TestCoordinator {
         return image
     }
 
-    /// Stands for the code of an answer that has not come.
+    /// The placeholder error code for a missing response.
     static let unanswered = ErrorCode(rawValue: -99)
 
     var moment: Moment { Moment(now: now, wallClock: wallClock, expiryClock: expiryClock) }
 
-    func take(_ step: GroupResult) {
+    func apply(_ step: GroupResult) {
         log += step.records
         if !step.records.isEmpty {
             if !joinsBatch { batch += 1 }
@@ -89,37 +89,39 @@ final class TestCoordinator {
         return RequestNumber(tokens)
     }
 
-    /// Lets time pass, and what is due happen, each at its time.
-    func pass(_ time: Duration) {
+    /// Advances the clock, firing each timer at its deadline.
+    func advance(_ time: Duration) {
         let end = now + time
         while let due = core.nextDeadline, due <= end {
             wallClock.milliseconds += (due - now).wholeMilliseconds
             now = max(now, due)
-            take(core.tick(moment))
+            apply(core.tick(moment))
         }
         wallClock.milliseconds += (end - now).wholeMilliseconds
         now = end
     }
 
-    /// The coordinator that another node makes of the log. `image` is the cluster by then, if it has changed.
+    /// Loads a new coordinator from the log, as in a failover. `image` is the new cluster metadata, if it has changed.
     func reloaded(_ image: ClusterImage? = nil) -> TestCoordinator {
         let other = TestCoordinator()
         other.core = GroupCoordinator(image: image ?? core.image, settings: core.settings)
-        (other.now, other.wallClock, other.log) = (now, wallClock, log)
+        other.now = now
+        other.wallClock = wallClock
+        other.log = log
         for record in log {
             let plain = record.plain
             guard let key = plain.key,
                 let read = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
             else { preconditionFailure("what was written can be read") }
-            other.core.replay(read, moment)
+            other.core.replay(read, moment: moment)
         }
-        other.take(other.core.loaded(moment))
+        other.apply(other.core.loaded(moment))
         return other
     }
 
     // MARK: Members
 
-    /// Sends a JoinGroup; answers the number by which its reply is found.
+    /// Sends a JoinGroup and returns the request number for looking up the response.
     func join(
         _ group: String = "g", _ member: String = "", instance: String? = nil, protocols: [String] = ["range"],
         topics: [String] = ["t"], session: Int32 = 10_000, rebalance: Int32 = 20_000, type: String = "consumer",
@@ -140,19 +142,19 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.joinGroup(request, client(version), ReplyToken(token), moment))
+        apply(core.joinGroup(request, client: client(version), token: ReplyToken(token), moment: moment))
         return token.number
     }
 
-    func joined(_ number: UInt64) -> JoinGroupResponse? {
+    func joinResponse(_ number: UInt64) -> JoinGroupResponse? {
         guard let response = replies[number] as? JoinGroupResponse else { return nil }
         return response
     }
 
-    /// A member that takes the id that it is given and joins with it; the number of its second JoinGroup.
+    /// Obtains a member ID and joins with it. Returns the ID and the request number of the second JoinGroup.
     func joinWithId(_ group: String = "g", topics: [String] = ["t"]) -> (id: String, number: UInt64) {
         let first = join(group, topics: topics)
-        let id = joined(first)?.memberId ?? ""
+        let id = joinResponse(first)?.memberId ?? ""
         return (id, join(group, id, topics: topics))
     }
 
@@ -171,11 +173,11 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.syncGroup(request, ReplyToken(token), moment))
+        apply(core.syncGroup(request, token: ReplyToken(token), moment: moment))
         return token.number
     }
 
-    func synced(_ number: UInt64) -> SyncGroupResponse? {
+    func syncResponse(_ number: UInt64) -> SyncGroupResponse? {
         guard let response = replies[number] as? SyncGroupResponse else { return nil }
         return response
     }
@@ -188,7 +190,7 @@ final class TestCoordinator {
             $0.groupInstanceId = instance
         }
         let token = token()
-        take(core.heartbeat(request, ReplyToken(token), moment))
+        apply(core.heartbeat(request, token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? HeartbeatResponse else { return TestCoordinator.unanswered }
         return response.errorCode
     }
@@ -204,22 +206,22 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.leaveGroup(request, client(5), ReplyToken(token), moment))
+        apply(core.leaveGroup(request, client: client(5), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? LeaveGroupResponse else { return [] }
         return response.members.map(\.errorCode)
     }
 
-    /// A group of one that is stable: its member's id.
+    /// Creates a stable group with one member and returns the member ID.
     func stable(instance: String? = nil, topics: [String] = ["t"]) -> String {
         let first = join(instance: instance, topics: topics, version: instance == nil ? 3 : 9)
-        let id = joined(first)?.memberId ?? ""
+        let id = joinResponse(first)?.memberId ?? ""
         _ = sync(id, 1, [id: "all"])
         return id
     }
 
     func describe(_ group: String = "g") -> DescribeGroupsResponse.DescribedGroup? {
         let token = token()
-        take(core.describeGroup(group, client(6), ReplyToken(token), moment))
+        apply(core.describeGroup(group, client: client(6), token: ReplyToken(token), moment: moment))
         guard let described = replies[token.number] as? DescribeGroupsResponse.DescribedGroup else { return nil }
         return described
     }
@@ -232,15 +234,15 @@ final class TestCoordinator {
         _ offset: Int64, topic: String = "t", partition: Int32 = 0, member: String = "", generation: Int32 = -1,
         group: String = "g", metadata: String? = nil, retention: Int64 = -1, version: Int16 = 9
     ) -> ErrorCode {
-        let offsets = OffsetCommit.Topic(topic, [.init(partition, offset: offset, metadata: metadata)])
+        let offsets = OffsetCommit.Topic(topic, partitions: [.init(partition, offset: offset, metadata: metadata)])
         let commit = OffsetCommit([offsets], of: group, by: member, epoch: generation, retentionMs: retention)
         let token = token()
-        take(core.commitOffsets(commit, client(version), ReplyToken(token), moment))
+        apply(core.commitOffsets(commit, client: client(version), token: ReplyToken(token), moment: moment))
         guard let topics = replies[token.number] as? [OffsetCommit.Topic] else { return TestCoordinator.unanswered }
         return topics.first?.partitions.first?.error ?? TestCoordinator.unanswered
     }
 
-    /// What is committed for a partition: the offset, or the code of a refusal as text.
+    /// Returns a partition's committed offset, or the error code, as text.
     func fetch(
         _ topic: String = "t", _ partition: Int32 = 0, group: String = "g", stable: Bool = false
     ) -> String? {
@@ -254,7 +256,7 @@ final class TestCoordinator {
             ]
         }
         let token = token()
-        take(core.fetchOffsets(request, requiresStable: stable, ReplyToken(token), moment))
+        apply(core.fetchOffsets(request, requiresStable: stable, token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? OffsetFetchResponse.OffsetFetchResponseGroup,
             let found = response.topics.first?.partitions.first
         else { return nil }
@@ -272,7 +274,7 @@ final class TestCoordinator {
             ]
         }
         let token = token()
-        take(core.deleteOffsets(request, client(), ReplyToken(token), moment))
+        apply(core.deleteOffsets(request, client: client(), token: ReplyToken(token), moment: moment))
         guard let response = replies[token.number] as? OffsetDeleteResponse else { return nil }
         return (response.errorCode, response.topics.first?.partitions.first?.errorCode)
     }

@@ -6,21 +6,21 @@ import Reactor
 import Synchronization
 import Testing
 
-/// The real file system, where something else happens the first time that a file is opened.
-private final class MeetingFileSystem: FileSystem {
+/// Wraps the real file system and runs a hook the first time a given file is opened.
+private final class OpenHookFileSystem: FileSystem {
     private let real = RealFileSystem()
-    private let meeting = Mutex<(path: String, body: @Sendable () -> Void)?>(nil)
+    private let hook = Mutex<(path: String, body: @Sendable () -> Void)?>(nil)
 
-    func meet(opening path: String, _ body: @escaping @Sendable () -> Void) { meeting.withLock { $0 = (path, body) } }
+    func setHook(opening path: String, _ body: @escaping @Sendable () -> Void) { hook.withLock { $0 = (path, body) } }
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        let due = meeting.withLock { meeting -> (@Sendable () -> Void)? in
-            guard let known = meeting, known.path == path else { return nil }
-            meeting = nil
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        let due = hook.withLock { hook -> (@Sendable () -> Void)? in
+            guard let known = hook, known.path == path else { return nil }
+            hook = nil
             return known.body
         }
         due?()
-        return try real.open(path, mode)
+        return try real.open(path, mode: mode)
     }
 
     func createDirectory(_ path: String) throws(FileError) { try real.createDirectory(path) }
@@ -36,18 +36,18 @@ private final class MeetingFileSystem: FileSystem {
 
 @Suite struct SegmentHandlesTests {
     /// A log of many segments, one record each.
-    private static func make(_ folder: Folder, _ handles: SegmentHandles, count: Int) throws -> PartitionLog {
+    private static func make(_ directory: Directory, _ handles: SegmentHandles, count: Int) throws -> PartitionLog {
         var configuration = LogConfiguration()
         configuration.segmentBytes = 100
-        let log = try openLog(folder.path, configuration, handles: handles).log
+        let log = try openLog(directory.path, configuration, handles: handles).log
         for number in 0..<count { _ = try log.append([try makeBatch(["value \(number)"])]) }
         return log
     }
 
     @Test func `no more sealed segments are open than allowed, and all can be read`() throws {
-        let folder = Folder()
+        let directory = Directory()
         let handles = SegmentHandles(limit: 3)
-        let log = try Self.make(folder, handles, count: 20)
+        let log = try Self.make(directory, handles, count: 20)
         #expect(log.view.segments.count == 20)
         try log.sync()
         #expect(handles.count <= 3)
@@ -57,10 +57,10 @@ private final class MeetingFileSystem: FileSystem {
         #expect(try readAll(log) == expected)
     }
 
-    @Test func `what is not synced stays open`() throws {
-        let folder = Folder()
+    @Test func `unsynced segments stay open`() throws {
+        let directory = Directory()
         let handles = SegmentHandles(limit: 1)
-        let log = try Self.make(folder, handles, count: 5)
+        let log = try Self.make(directory, handles, count: 5)
         #expect(handles.count == 0)
         #expect(log.view.segments.dropLast().allSatisfy { !$0.mayClose })
         try log.sync()
@@ -69,24 +69,24 @@ private final class MeetingFileSystem: FileSystem {
     }
 
     @Test func `a clean start opens no sealed segment`() throws {
-        let folder = Folder()
-        let log = try Self.make(folder, SegmentHandles(limit: 100), count: 10)
+        let directory = Directory()
+        let log = try Self.make(directory, SegmentHandles(limit: 100), count: 10)
         try log.close()
         let handles = SegmentHandles(limit: 100)
         var configuration = LogConfiguration()
         configuration.segmentBytes = 100
         let opened = try openLog(
-            folder.path, configuration, recoveryPoint: log.endOffset, handles: handles
+            directory.path, configuration, recoveryPoint: log.endOffset, handles: handles
         ).log
         #expect(opened.view.segments.count == 10)
         #expect(handles.count == 0)
         #expect(try readAll(opened).count == 10)
     }
 
-    @Test func `old segments lose their names without being opened, and who has one open reads on`() throws {
-        let folder = Folder()
+    @Test func `segments are deleted without being opened, and open files stay readable`() throws {
+        let directory = Directory()
         let handles = SegmentHandles(limit: 1)
-        let log = try Self.make(folder, handles, count: 10)
+        let log = try Self.make(directory, handles, count: 10)
         try log.sync()
         let view = log.view
         let file = try view.segments[0].file()
@@ -98,20 +98,21 @@ private final class MeetingFileSystem: FileSystem {
         #expect(try readAll(log, from: Offset(8)) == ["value 8", "value 9"])
     }
 
-    @Test func `a read that meets a removal looks at the log anew`() throws {
-        let folder = Folder()
-        let files = MeetingFileSystem()
+    @Test func `a read that races with a deletion retries`() throws {
+        let directory = Directory()
+        let files = OpenHookFileSystem()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 100
         var loader = LogLoader(
-            partition: TopicPartition("t", 0), directory: folder.path, fileSystem: files, configuration: configuration,
+            partition: TopicPartition("t", 0), directory: directory.path, fileSystem: files,
+            configuration: configuration,
             isClean: true, recoveryPoint: .zero, handles: SegmentHandles(limit: 1))
         let log = try loader.load()
         for number in 0..<10 { _ = try log.append([try makeBatch(["value \(number)"], timestamp: Int64(number))]) }
         try log.sync()
         _ = try log.view.segments[8].file()
-        // The search looks at each segment in order; the first ones go while it opens one of them.
-        files.meet(opening: log.view.segments[0].path(.timeIndex)) {
+        // The search visits the segments in order. Delete the first ones while it opens one of them.
+        files.setHook(opening: log.view.segments[0].path(.timeIndex)) {
             log.advanceStart(to: Offset(5))
             _ = try? log.removeBelowStart()
         }
@@ -120,15 +121,15 @@ private final class MeetingFileSystem: FileSystem {
         #expect(log.view.segments[0].base == Offset(5))
     }
 
-    @Test func `segments that are gone make room in the list`() throws {
+    @Test func `deallocated segments free their handle slots`() throws {
         let handles = SegmentHandles(limit: 2)
         do {
-            let folder = Folder()
-            let log = try Self.make(folder, handles, count: 5)
+            let directory = Directory()
+            let log = try Self.make(directory, handles, count: 5)
             try log.sync()
         }
-        let folder = Folder()
-        let log = try Self.make(folder, handles, count: 5)
+        let directory = Directory()
+        let log = try Self.make(directory, handles, count: 5)
         try log.sync()
         #expect(handles.count == 2)
         #expect(try readAll(log).count == 5)

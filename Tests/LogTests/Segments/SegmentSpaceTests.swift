@@ -1,4 +1,4 @@
-// Space that the file system gives to a growing segment before it is written.
+// Tests disk space preallocation for the active segment.
 
 import Basics
 import Environment
@@ -16,16 +16,16 @@ import Testing
         return Int(found.st_blocks) * 512
     }
 
-    @Test func `a large segment has space for later batches, and returns it when it is sealed`() throws {
-        let folder = Folder()
+    @Test func `a large segment preallocates space and releases it when sealed`() throws {
+        let directory = Directory()
         var configuration = LogConfiguration()
         configuration.segmentBytes = 12 << 20
-        let log = try openLog(folder.path, configuration).log
+        let log = try openLog(directory.path, configuration).log
         for _ in 0..<9 { _ = try log.append([try makeBatch([SegmentSpaceTests.value])]) }
         let path = log.view.active.path(.log)
         let size = log.view.activeSize
         #expect(try log.view.active.file().size() == size, "space ahead is not part of the file")
-        // Not every file system gives space beforehand.
+        // Not every file system supports preallocation.
         let hasSpace = allocatedBytes(path) > size + 100_000
         if hasSpace { #expect(allocatedBytes(path) <= 12 << 20, "at most what the segment will hold") }
 
@@ -37,7 +37,7 @@ import Testing
         #expect(try sealed.file().size() == sealed.sealedSize)
         #expect(allocatedBytes(path) < sealed.sealedSize + 100_000)
 
-        let again = try openLog(folder.path, configuration, isClean: false).log
+        let again = try openLog(directory.path, configuration, isClean: false).log
         #expect(try readAll(again) == Array(repeating: SegmentSpaceTests.value, count: 12))
     }
 }

@@ -1,4 +1,4 @@
-// The real file system with a page cache that is empty until somebody who may wait reads; counts who read what.
+// Wraps the real file system with a simulated page cache that only blocking reads fill, and counts cache misses.
 
 import Bytes
 import Environment
@@ -15,7 +15,7 @@ final class ColdFileSystem: FileSystem {
             var warm: Set<String> = []
             var coldReads = 0
             var readAhead: [Range<Int>] = []
-            /// What files say of what is cached; nil if the system has no such question.
+            /// The result of `File.isCached`. Nil simulates a system that does not support the query.
             var isCached: Bool?
         }
 
@@ -29,7 +29,7 @@ final class ColdFileSystem: FileSystem {
         var coldReads: Int { state.withLock { $0.coldReads } }
         var readAhead: [Range<Int>] { state.withLock { $0.readAhead } }
 
-        func say(isCached: Bool) { state.withLock { $0.isCached = isCached } }
+        func report(isCached: Bool) { state.withLock { $0.isCached = isCached } }
 
         func drop() {
             state.withLock {
@@ -40,8 +40,8 @@ final class ColdFileSystem: FileSystem {
         }
     }
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        ColdFile(try real.open(path, mode), cache)
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        ColdFile(try real.open(path, mode: mode), cache)
     }
 
     func createDirectory(_ path: String) throws(FileError) { try real.createDirectory(path) }

@@ -1,5 +1,5 @@
-// The real file system until a number of changes is used up; from then on every change of a name fails, as if the process
-// had ended there.
+// Wraps the real file system to simulate a crash: after a set number of operations, every writable open, rename,
+// removal and directory sync fails.
 
 import Environment
 import Reactor
@@ -10,7 +10,7 @@ final class CuttingFileSystem: FileSystem {
     private let left = Mutex(Int.max)
 
     /// Lets `count` more changes pass.
-    func cut(after count: Int) { left.withLock { $0 = count } }
+    func fail(after count: Int) { left.withLock { $0 = count } }
 
     private func spend(_ operation: String, _ path: String) throws(FileError) {
         let isLeft = left.withLock { left in
@@ -18,12 +18,12 @@ final class CuttingFileSystem: FileSystem {
             left -= 1
             return true
         }
-        if !isLeft { throw FileError(.inputOutput, operation, path: path) }
+        if !isLeft { throw FileError(.inputOutput, operation: operation, path: path) }
     }
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
         if mode != .read { try spend("open", path) }
-        return try real.open(path, mode)
+        return try real.open(path, mode: mode)
     }
 
     func createDirectory(_ path: String) throws(FileError) { try real.createDirectory(path) }

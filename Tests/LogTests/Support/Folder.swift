@@ -1,4 +1,4 @@
-// Temporary folders with real files, batches to fill them with, and the recorded data folders.
+// Log test helpers: temporary directories, batch builders and recorded data directories.
 
 import Basics
 import Bytes
@@ -10,8 +10,8 @@ import RecordedData
 import Records
 import Testing
 
-/// A folder that is removed when the test ends.
-final class Folder {
+/// A temporary directory that is removed when the test ends.
+final class Directory {
     let path: String
 
     init() {
@@ -21,7 +21,7 @@ final class Folder {
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
 
-    /// Unpacks a recorded data folder here and returns its path.
+    /// Unpacks a recorded data directory here and returns its path.
     func unpack(_ archive: String) throws -> String {
         try Recorded.unpack(archive, to: path)
         return path + "/data"
@@ -52,13 +52,14 @@ func openLog(
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     var loader = LogLoader(
         partition: TopicPartition("t", 0), directory: directory, fileSystem: RealFileSystem(),
-        configuration: configuration, isClean: isClean, recoveryPoint: recoveryPoint, unsynced: unsynced, handles: handles)
+        configuration: configuration, isClean: isClean, recoveryPoint: recoveryPoint, unsynced: unsynced,
+        handles: handles)
     let log = try loader.load(startOffset: startOffset)
     return (log, loader.recovery)
 }
 
 extension PartitionLog {
-    /// Appends as the lane does: plan, write, publish.
+    /// Plans, writes and publishes an append, as the broker does.
     func append(_ batches: [RecordBatch], epoch: Int32 = 0) throws -> [Outcome] {
         var plan = plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
         try write(&plan)
@@ -67,12 +68,12 @@ extension PartitionLog {
     }
 }
 
-/// Values of a whole log from `offset` on, read as fetches do, at most `countMax` bytes at a time.
-func readAll(_ log: PartitionLog, from offset: Offset = .zero, countMax: Int = 1 << 20) throws -> [String] {
+/// Values of a whole log from `offset` on, read as fetches do, at most `maxCount` bytes at a time.
+func readAll(_ log: PartitionLog, from offset: Offset = .zero, maxCount: Int = 1 << 20) throws -> [String] {
     var values: [String] = []
     var next = offset
     while next < log.endOffset {
-        let read = try log.read(from: next, limit: log.endOffset, countMax: countMax, wholeFirst: true)
+        let read = try log.read(from: next, limit: log.endOffset, maxCount: maxCount, wholeFirst: true)
         let region = try #require(read.region)
         let file = try #require(region.source as? any File)
         let bytes = try file.read(at: region.position, count: region.count)

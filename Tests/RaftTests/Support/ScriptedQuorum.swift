@@ -1,5 +1,5 @@
-// Replicas of a metadata quorum that a scenario drives by hand. Messages arrive at once and in order, disks sync at once, and time
-// passes from one deadline to the next; all that matters is written to a transcript.
+// Replicas of a metadata quorum that a scenario drives by hand. Messages arrive at once and in order, disks sync at
+// once, and time passes from one deadline to the next; all that matters is written to a transcript.
 //
 // A Fetch is written down only when it brings or changes something: replicas repeat it all the time.
 
@@ -53,12 +53,15 @@ struct ScriptedQuorum {
                     local: Self.key(id), voters: VoterHistory(set), state: QuorumState(),
                     log: LogOutline(), settings: QuorumSettings(), seed: UInt64(clamping: id)))
         }
-        transcript.step("start voters \(Self.list(voters))\(observers.isEmpty ? "" : ", observers \(Self.list(observers))")")
+        transcript.step(
+            "start voters \(Self.list(voters))\(observers.isEmpty ? "" : ", observers \(Self.list(observers))")")
         for id in voters + observers { step(id, nil) { quorum, now in quorum.start(now: now) } }
         settle()
     }
 
-    static func key(_ id: Int32) -> ReplicaKey { ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(clamping: id))) }
+    static func key(_ id: Int32) -> ReplicaKey {
+        ReplicaKey(id: NodeId(id), directory: Uuid(high: 1, low: UInt64(clamping: id)))
+    }
 
     /// The replica that leads, as far as the connected ones know.
     var leader: Int32? {
@@ -190,8 +193,8 @@ struct ScriptedQuorum {
         }
     }
 
-    /// Gives a replica an input, writes down what it changed, and carries the effects out. `cause` is written if it is news or
-    /// changed something.
+    /// Gives a replica an input, writes down what it changed, and carries the effects out. `cause` is written if it is
+    /// news or changed something.
     private mutating func step(
         _ id: Int32, _ cause: String?, isNews: Bool = false, _ entries: [Entry] = [],
         _ body: (inout Quorum, Instant) -> [Quorum.Effect]
@@ -213,7 +216,7 @@ struct ScriptedQuorum {
 
     private mutating func carryOut(_ effect: Quorum.Effect, _ id: Int32, _ entries: [Entry]) {
         switch effect {
-        case .persist, .storePiece, .install: events.insert(.workFinished(id), at: 0)
+        case .persist, .storeSnapshotChunk, .install: events.insert(.workFinished(id), at: 0)
         case .truncate(let end):
             replicas[id]?.entries.removeSubrange(Int(end.rawValue)...)
             events.insert(.workFinished(id), at: 0)
@@ -234,7 +237,7 @@ struct ScriptedQuorum {
             events.insert(.persisted(id), at: 0)
         case .lead: append(nil, at: id)
         case .appendVoters(let voters): append(voters, at: id)
-        case .send, .servePiece, .stopLeading, .finishVoterChange, .commit, .fault: break
+        case .send, .serveSnapshotChunk, .stopLeading, .finishVoterChange, .commit, .fault: break
         }
     }
 
@@ -286,7 +289,7 @@ extension QuorumResponse {
         switch body {
         case .none: false
         case .entries(let batches, _): !batches.isEmpty
-        case .vote, .diverges, .needsSnapshot, .snapshotPiece: true
+        case .vote, .diverges, .needsSnapshot, .snapshotChunk: true
         }
     }
 
@@ -297,10 +300,11 @@ extension QuorumResponse {
         case .vote(let isGranted): return isGranted ? "vote granted" : "vote rejected, epoch \(epoch)"
         case .entries(let batches, let highWatermark):
             let offsets = batches.map { "\($0.base)" }.joined(separator: ", ")
-            return "Fetch response: \(batches.isEmpty ? "no records" : "records \(offsets)"), high watermark \(highWatermark)"
+            return
+                "Fetch response: \(batches.isEmpty ? "no records" : "records \(offsets)"), high watermark \(highWatermark)"
         case .diverges(let known): return "Fetch response: diverging epoch \(known.epoch) ends at \(known.end)"
         case .needsSnapshot(let snapshot): return "Fetch response: snapshot at \(snapshot.end)"
-        case .snapshotPiece(let snapshot, let position, let count, _):
+        case .snapshotChunk(let snapshot, let position, let count, _):
             return "FetchSnapshot response: snapshot at \(snapshot.end), bytes \(position)..<\(position + count)"
         }
     }
@@ -316,11 +320,12 @@ extension Quorum.Effect {
         case .truncate(let end): "truncates its log to \(end)"
         case .lead(let epoch, _): "appends the LeaderChange record of epoch \(epoch)"
         case .stopLeading: "stops leading"
-        case .appendVoters(let voters): "appends the voters \(ScriptedQuorum.list(voters.voters.map(\.key.id.rawValue)))"
+        case .appendVoters(let voters):
+            "appends the voters \(ScriptedQuorum.list(voters.voters.map(\.key.id.rawValue)))"
         case .finishVoterChange(let error, _): "responds to the change: \(error.map { "\($0)" } ?? "ok")"
         case .commit(let offset): "raises the high watermark to \(offset)"
         case .fault(let reason): "stops: \(reason)"
-        case .send, .respond, .serve, .servePiece, .append, .storePiece, .install: nil
+        case .send, .respond, .serve, .serveSnapshotChunk, .append, .storeSnapshotChunk, .install: nil
         }
     }
 }

@@ -1,11 +1,12 @@
-// The programs in a world of AMQP. Each has one connection at a time, to any broker, and tells `AmqpOracle` what it sees.
+// The publishers and consumers of `AmqpScenario`. Each has one connection at a time, to a random broker, and reports
+// its observations to `AmqpOracle`.
 
-/// Publishes with confirms, a few messages at a time. It repeats none.
+/// Publishes with confirms, a few messages at a time, and never retries.
 final class AmqpPublisher {
-    private static let unconfirmedMax = 12
+    private static let maxUnconfirmed = 12
 
     private let name: String
-    private unowned let owner: AmqpWorld
+    private unowned let owner: AmqpScenario
     private var link: AmqpLink?
     private var linkCount = 0
     private var lastTag = 0
@@ -14,8 +15,9 @@ final class AmqpPublisher {
     private(set) var confirmedAt: Int64 = 0
     var isStopped = false
 
-    init(_ name: String, at broker: Machine, _ owner: AmqpWorld) {
-        (self.name, self.owner) = (name, owner)
+    init(_ name: String, at broker: Machine, owner: AmqpScenario) {
+        self.name = name
+        self.owner = owner
         connect(to: broker)
     }
 
@@ -28,108 +30,117 @@ final class AmqpPublisher {
         _ = AmqpLink("\(name).\(linkCount)", to: broker) { [self] link, event in
             switch event {
             case .opened:
-                link.call(.selectConfirms, AmqpFields().bits(0)) { [self] in
+                link.call(.selectConfirms, fields: AmqpFields().bits(0)) { [self] in
                     self.link = link
-                    goOn()
+                    publishPeriodically()
                 }
             case .confirmed(let last, let isMultiple, let isStored):
                 let tags = unconfirmed.filter { $0 == last || isMultiple && $0 < last }
                 unconfirmed.removeAll(where: tags.contains)
-                owner.world.addTrace("\(link.name) gets \(isStored ? "ack" : "nack") for \(tags)")
+                owner.simulator.addTrace("\(link.name) gets \(isStored ? "ack" : "nack") for \(tags)")
                 guard isStored else { return }
-                confirmedAt = owner.world.now
-                for tag in tags { owner.oracle.confirm(body(tag), in: AmqpWorld.queues) }
-            case .returned(let body), .delivered(let body, _, _): owner.oracle.violate("\(body) comes back to its publisher")
+                confirmedAt = owner.simulator.now
+                for tag in tags { owner.oracle.confirm(body(tag), in: AmqpScenario.queues) }
+            case .returned(let body), .delivered(let body, _, _):
+                owner.oracle.recordViolation("\(body) comes back to its publisher")
             case .ended:
-                (self.link, lastTag, unconfirmed) = (nil, 0, [])
+                self.link = nil
+                lastTag = 0
+                unconfirmed = []
                 owner.reconnect(connect)
             }
         }
     }
 
-    private func goOn() {
-        hurry()
-        link?.after(owner.world.delay(upTo: 4_000_000), goOn)
+    private func publishPeriodically() {
+        publishSoon()
+        link?.after(owner.simulator.delay(upTo: 4_000_000), action: publishPeriodically)
     }
 
     /// Publishes within the next milliseconds.
-    func hurry() {
-        for _ in 0..<owner.world.number(in: 1...3) {
-            link?.after(owner.world.delay(upTo: 5000)) { [self] in
-                guard !isStopped, unconfirmed.count < AmqpPublisher.unconfirmedMax else { return }
+    func publishSoon() {
+        for _ in 0..<owner.simulator.number(in: 1...3) {
+            link?.after(owner.simulator.delay(upTo: 5000)) { [self] in
+                guard !isStopped, unconfirmed.count < AmqpPublisher.maxUnconfirmed else { return }
                 lastTag += 1
                 unconfirmed.append(lastTag)
-                link?.publish(body(lastTag), to: AmqpWorld.exchange, key: AmqpWorld.key)
+                link?.publish(body(lastTag), to: AmqpScenario.exchange, key: AmqpScenario.key)
             }
         }
     }
 }
 
-/// One connection of a worker. It holds its messages for a moment or for long, acknowledges most, and after a while makes way for the next.
+/// One consumer connection. It holds deliveries for a random time, acknowledges most of them, and eventually closes and
+/// is replaced.
 final class AmqpWorker {
     private let queue: String
-    private unowned let owner: AmqpWorld
+    private unowned let owner: AmqpScenario
     private let isTransactional: Bool
     private let prefetch: AmqpFields
-    private var held: [Int: AmqpCopy] = [:]
-    private var acknowledged: [AmqpCopy] = []
+    private var unacked: [Int: AmqpMessageKey] = [:]
+    private var acknowledged: [AmqpMessageKey] = []
     private var isClosing = false
 
-    private var world: World { owner.world }
+    private var simulator: Simulator { owner.simulator }
     private var oracle: AmqpOracle { owner.oracle }
 
-    static func begin(_ queue: String, at broker: Machine, _ owner: AmqpWorld) {
-        _ = AmqpLink(owner.nextName("w"), to: broker, onEvent: AmqpWorker(queue, owner).handle)
+    static func begin(_ queue: String, at broker: Machine, owner: AmqpScenario) {
+        _ = AmqpLink(owner.nextName("w"), to: broker, onEvent: AmqpWorker(queue, owner: owner).handle)
     }
 
-    private init(_ queue: String, _ owner: AmqpWorld) {
-        (self.queue, self.owner, isTransactional) = (queue, owner, owner.world.chance(40))
-        prefetch = AmqpFields().number(0, width: 4).number(owner.world.number(in: 2...8), width: 2).bits(0)
+    private init(_ queue: String, owner: AmqpScenario) {
+        self.queue = queue
+        self.owner = owner
+        isTransactional = owner.simulator.chance(40)
+        prefetch = AmqpFields().number(0, width: 4).number(owner.simulator.number(in: 2...8), width: 2).bits(0)
     }
 
-    private func handle(_ link: AmqpLink, _ event: AmqpLink.Event) {
+    private func handle(_ link: AmqpLink, event: AmqpLink.Event) {
         switch event {
         case .opened:
             if isTransactional { link.call(.selectTransactions) }
-            link.call(.qos, prefetch)
-            link.call(.consume, .reserved.names(queue, "").bits(0).long([]))
-            link.after(world.delay(upTo: 60_000_000)) { self.leave(link) }
+            link.call(.qos, fields: prefetch)
+            link.call(.consume, fields: .reserved.shortStrings(queue, "").bits(0).long([]))
+            link.after(simulator.delay(upTo: 60_000_000)) { self.leave(link) }
         case .delivered(let body, let tag, let isRedelivered):
             guard !isClosing else { return }
-            let copy = AmqpCopy(queue: queue, body: body)
-            held[tag] = copy
+            let copy = AmqpMessageKey(queue: queue, body: body)
+            unacked[tag] = copy
             oracle.deliver(copy, to: link, tag: tag, isRedelivered: isRedelivered)
-            let time = !owner.isEnding && world.chance(20) ? 20_000_000 : world.chance(50) ? 500_000 : 3000
-            link.after(world.delay(upTo: time)) { self.finish(tag, link) }
-        case .returned, .confirmed: oracle.violate("\(link.name) hears of a publish, and has made none")
-        case .ended: owner.reconnect { [self] in AmqpWorker.begin(queue, at: $0, owner) }
+            let time = !owner.isEnding && simulator.chance(20) ? 20_000_000 : simulator.chance(50) ? 500_000 : 3000
+            link.after(simulator.delay(upTo: time)) { self.finish(tag, link: link) }
+        case .returned, .confirmed: oracle.recordViolation("\(link.name) hears of a publish, and has made none")
+        case .ended: owner.reconnect { [self] in AmqpWorker.begin(queue, at: $0, owner: owner) }
         }
     }
 
-    private func finish(_ tag: Int, _ link: AmqpLink) {
-        guard let copy = held.removeValue(forKey: tag) else { return }
-        guard owner.isEnding || world.chance(80) else {
+    private func finish(_ tag: Int, link: AmqpLink) {
+        guard let copy = unacked.removeValue(forKey: tag) else { return }
+        guard owner.isEnding || simulator.chance(80) else {
             oracle.release(copy, by: link, tag: tag)
-            link.send(.nack, AmqpFields().number(tag, width: 8).bits(2))
+            link.send(.nack, fields: AmqpFields().number(tag, width: 8).bits(2))
             return isTransactional ? link.call(.commit) : ()
         }
         oracle.acknowledge(copy, by: link)
         acknowledged.append(copy)
-        link.send(.ack, AmqpFields().number(tag, width: 8).bits(0))
+        link.send(.ack, fields: AmqpFields().number(tag, width: 8).bits(0))
         // The response to any method shows that the broker has read those before it.
-        guard isTransactional else { return link.call(.qos, prefetch) { self.oracle.settle(copy, by: link, tag: tag) } }
+        guard isTransactional else {
+            return link.call(.qos, fields: prefetch) { self.oracle.settle(copy, by: link, tag: tag) }
+        }
         link.call(.commit) { self.oracle.store(copy) }
     }
 
     private func leave(_ link: AmqpLink) {
         isClosing = true
-        for (tag, copy) in held.sorted(by: { $0.key < $1.key }) { oracle.release(copy, by: link, tag: tag) }
-        held = [:]
-        guard world.chance(70) else { return link.end() }
-        let start = world.now
-        link.call(.closeChannel, AmqpFields().number(200, width: 2).names("").number(0, width: 4)) { [self] in
+        for (tag, copy) in unacked.sorted(by: { $0.key < $1.key }) { oracle.release(copy, by: link, tag: tag) }
+        unacked = [:]
+        guard simulator.chance(70) else { return link.end() }
+        let start = simulator.now
+        link.call(.closeChannel, fields: AmqpFields().number(200, width: 2).shortStrings("").number(0, width: 4)) {
+            [self] in
             // After ten seconds the response comes in any case.
-            if world.now - start < 10_000_000_000 { for copy in acknowledged { oracle.store(copy) } }
+            if simulator.now - start < 10_000_000_000 { for copy in acknowledged { oracle.store(copy) } }
             link.end()
         }
     }

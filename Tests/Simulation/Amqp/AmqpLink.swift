@@ -1,4 +1,5 @@
-// A connection of AMQP 0-9-1 with one channel. It writes and reads its frames by itself, so that it shares no mistake with the broker.
+// A minimal AMQP 0-9-1 client connection with one channel. It has its own frame codec, so it cannot share a codec bug
+// with the broker.
 
 import Basics
 import Bytes
@@ -13,7 +14,7 @@ struct AmqpFields {
     }
 
     func bits(_ value: Int) -> AmqpFields { number(value, width: 1) }
-    func names(_ texts: String...) -> AmqpFields {
+    func shortStrings(_ texts: String...) -> AmqpFields {
         texts.reduce(self) { AmqpFields(bytes: $0.bits($1.utf8.count).bytes + $1.utf8) }
     }
     /// A long string, or a table.
@@ -23,12 +24,14 @@ struct AmqpFields {
     static let reserved = AmqpFields(bytes: [0, 0])
 }
 
-/// The class of a method times 1000, and its number there.
+/// The raw value is the class ID times 1000 plus the method ID.
 enum AmqpMethod: Int {
-    case start = 10_010, startOk = 10_011, tune = 10_030, tuneOk = 10_031, open = 10_040, openOk = 10_041, close = 10_050
+    case start = 10_010, startOk = 10_011, tune = 10_030, tuneOk = 10_031, open = 10_040, openOk = 10_041, close =
+        10_050
     case openChannel = 20_010, closeChannel = 20_040
     case declareExchange = 40_010, declareQueue = 50_010, bind = 50_020, purge = 50_030
-    case qos = 60_010, consume = 60_020, publish = 60_040, returned = 60_050, deliver = 60_060, ack = 60_080, nack = 60_120
+    case qos = 60_010, consume = 60_020, publish = 60_040, returned = 60_050, deliver = 60_060, ack = 60_080, nack =
+        60_120
     case selectConfirms = 85_010, selectTransactions = 90_010, commit = 90_020
 }
 
@@ -55,9 +58,11 @@ final class AmqpLink: TransportHandler {
     private var withBody: ((String) -> Event)?
 
     init(_ name: String, to broker: Machine, onEvent: @escaping (AmqpLink, Event) -> Void) {
-        (self.name, self.broker, self.onEvent) = ("\(name)@\(broker.name)", broker, onEvent)
-        loop = VirtualLoop(index: 0, world: broker.world, life: ProcessLifetime(name))
-        let network = VirtualNetwork(internet: broker.internet, loops: [loop], life: loop.life)
+        self.name = "\(name)@\(broker.name)"
+        self.broker = broker
+        self.onEvent = onEvent
+        loop = VirtualLoop(index: 0, simulator: broker.simulator, lifetime: ProcessLifetime(name))
+        let network = VirtualNetwork(internet: broker.internet, loops: [loop], lifetime: loop.lifetime)
         network.connect(SocketAddress(host: broker.name, port: 5672), on: loop) { [self] result in
             guard case .success(let made) = result, !hasEnded else { return end() }
             transport = made
@@ -70,9 +75,11 @@ final class AmqpLink: TransportHandler {
     var readByBrokerCount: Int { (transport as? VirtualTransport)?.peer?.readCount ?? 0 }
 
     /// Runs `action` in the loop of the connection after `delay` nanoseconds, unless it has ended by then.
-    func after(_ delay: Int64, _ action: @escaping () -> Void) { loop.enter(after: delay) { if !self.hasEnded { action() } } }
+    func after(_ delay: Int64, action: @escaping () -> Void) {
+        loop.enter(after: delay) { if !self.hasEnded { action() } }
+    }
 
-    /// Ends the connection without a word.
+    /// Closes the socket without the AMQP close handshake.
     func end() {
         hasEnded = true
         transport.take()?.closeAfterSending()
@@ -82,26 +89,31 @@ final class AmqpLink: TransportHandler {
 
     // MARK: Sending
 
-    private func frame(_ kind: Int, on channel: Int = 1, _ payload: [UInt8]) -> [UInt8] {
+    private func frame(_ kind: Int, on channel: Int = 1, payload: [UInt8]) -> [UInt8] {
         AmqpFields().bits(kind).number(channel, width: 2).long(payload).bits(0xCE).bytes
     }
 
-    func send(_ method: AmqpMethod, _ fields: AmqpFields, content: [UInt8] = []) {
+    func send(_ method: AmqpMethod, fields: AmqpFields, content: [UInt8] = []) {
         let head = AmqpFields().number(method.rawValue / 1000, width: 2).number(method.rawValue % 1000, width: 2)
-        transport?.send([.bytes(ByteSlice(frame(1, on: method.rawValue < 20_000 ? 0 : 1, head.bytes + fields.bytes) + content))])
+        transport?.send([
+            .bytes(
+                ByteSlice(frame(1, on: method.rawValue < 20_000 ? 0 : 1, payload: head.bytes + fields.bytes) + content))
+        ])
     }
 
-    /// `then` runs when the response is there.
-    func call(_ method: AmqpMethod, _ fields: AmqpFields = AmqpFields(), then: @escaping () -> Void = {}) {
-        calls.append((method.rawValue + 1, then))
-        send(method, fields)
+    /// `completion` runs when the response is there.
+    func call(_ method: AmqpMethod, fields: AmqpFields = AmqpFields(), completion: @escaping () -> Void = {}) {
+        calls.append((method.rawValue + 1, completion))
+        send(method, fields: fields)
     }
 
-    /// The message comes back if it has no queue.
+    /// Publishes with the mandatory flag, so an unroutable message is returned.
     func publish(_ body: String, to exchange: String, key: String, headers: AmqpFields? = nil) {
         let sizes = AmqpFields().number(60 << 16, width: 4).number(body.utf8.count, width: 8)
         let header = headers.map { sizes.number(1 << 13, width: 2).long($0.bytes) } ?? sizes.number(0, width: 2)
-        send(.publish, .reserved.names(exchange, key).bits(1), content: frame(2, header.bytes) + frame(3, Array(body.utf8)))
+        send(
+            .publish, fields: .reserved.shortStrings(exchange, key).bits(1),
+            content: frame(2, payload: header.bytes) + frame(3, payload: Array(body.utf8)))
     }
 
     // MARK: Receiving
@@ -113,32 +125,47 @@ final class AmqpLink: TransportHandler {
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         unread += bytes.array
         while !hasEnded, unread.count >= 7, case let count = AmqpLink.number(unread[3..<7]) + 8, count <= unread.count {
-            let (kind, payload) = (unread[0], Array(unread[7..<count - 1]))
+            let kind = unread[0]
+            let payload = Array(unread[7..<count - 1])
             unread.removeFirst(count)
-            if kind == 1 { read(AmqpLink.number(payload[0..<2]) * 1000 + AmqpLink.number(payload[2..<4]), Array(payload[4...])) }
-            if kind == 3, let event = withBody.take() { onEvent?(self, event(String(decoding: payload, as: UTF8.self))) }
+            if kind == 1 {
+                read(
+                    AmqpLink.number(payload[0..<2]) * 1000 + AmqpLink.number(payload[2..<4]),
+                    fields: Array(payload[4...]))
+            }
+            if kind == 3, let event = withBody.take() {
+                onEvent?(self, event(String(decoding: payload, as: UTF8.self)))
+            }
         }
     }
 
     private static func number(_ bytes: ArraySlice<UInt8>) -> Int { bytes.reduce(0) { $0 << 8 | Int($1) } }
 
-    private func read(_ id: Int, _ fields: [UInt8]) {
+    private func read(_ id: Int, fields: [UInt8]) {
         switch AmqpMethod(rawValue: id) {
-        case .start: send(.startOk, AmqpFields().long([]).names("PLAIN").long(Array("\0guest\0guest".utf8)).names("en_US"))
+        case .start:
+            send(
+                .startOk,
+                fields: AmqpFields().long([]).shortStrings("PLAIN").long(Array("\0guest\0guest".utf8)).shortStrings(
+                    "en_US"))
         case .tune:
-            send(.tuneOk, AmqpFields().number(1, width: 2).number(131_072, width: 4).number(0, width: 2))
-            send(.open, AmqpFields().names("/", "").bits(0))
-        case .openOk: call(.openChannel, AmqpFields().names("")) { [self] in onEvent?(self, .opened) }
+            send(.tuneOk, fields: AmqpFields().number(1, width: 2).number(131_072, width: 4).number(0, width: 2))
+            send(.open, fields: AmqpFields().shortStrings("/", "").bits(0))
+        case .openOk: call(.openChannel, fields: AmqpFields().shortStrings("")) { [self] in onEvent?(self, .opened) }
         case .close, .closeChannel:
             closeCode = AmqpLink.number(fields[0..<2])
-            broker.world.addTrace("\(name) is closed: \(String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self))")
+            broker.simulator.addTrace(
+                "\(name) is closed: \(String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self))")
             end()
         case .deliver:
             let start = 1 + Int(fields[0])
-            withBody = { .delivered($0, tag: AmqpLink.number(fields[start..<start + 8]), isRedelivered: fields[start + 8] == 1) }
+            withBody = {
+                .delivered($0, tag: AmqpLink.number(fields[start..<start + 8]), isRedelivered: fields[start + 8] == 1)
+            }
         case .returned: withBody = Event.returned
         case .ack, .nack:
-            let (tag, isStored) = (AmqpLink.number(fields[0..<8]), id == AmqpMethod.ack.rawValue)
+            let tag = AmqpLink.number(fields[0..<8])
+            let isStored = id == AmqpMethod.ack.rawValue
             onEvent?(self, .confirmed(tag: tag, isMultiple: fields[8] & 1 == 1, isStored: isStored))
         default:
             precondition(calls.first?.response == id, "a method that nobody waits for: \(id)")

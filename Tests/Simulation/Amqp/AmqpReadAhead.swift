@@ -1,4 +1,5 @@
-// One publisher of AMQP sends bursts while its broker is cut off from the others, and can store nothing: how much of each does the broker read?
+// Measures AMQP backpressure: how much of a publisher's burst a broker reads while it is partitioned from the other
+// brokers and cannot commit.
 
 import ClusterImage
 
@@ -18,24 +19,27 @@ package final class AmqpReadAhead {
     private var lastTag = 0
     private var unconfirmed: Set<Int> = []
 
-    private var world: World { cluster.world }
+    private var simulator: Simulator { cluster.simulator }
 
     private init(queueCount: Int) {
         queues = (0..<queueCount).map { "q\($0)" }
         cluster.internet.linkRate = 1 << 30
     }
 
-    /// One connection sends a burst for each of `queueCounts`, to so many queues in turn. Returns the bytes that the broker has read of each
-    /// burst while it was cut off. The list ends before a burst that is not confirmed afterwards.
+    /// One connection sends a burst for each of `queueCounts`, to so many queues in turn. Returns the bytes that the
+    /// broker has read of each burst while it was cut off. The list ends before a burst that is not confirmed
+    /// afterwards.
     package static func readCounts(queueCounts: [Int]) -> [Int] {
-        let one = AmqpReadAhead(queueCount: queueCounts.max() ?? 0)
-        let (cluster, world) = (one.cluster, one.world)
-        guard cluster.start(), world.repeated({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 }) else { return [] }
-        let link = AmqpLink("publisher", to: cluster.brokers[0], onEvent: one.handle)
-        guard world.repeated({ one.isReady && cluster.isInSync }) else { return [] }
+        let scenario = AmqpReadAhead(queueCount: queueCounts.max() ?? 0)
+        let cluster = scenario.cluster
+        let simulator = scenario.simulator
+        guard cluster.start(), simulator.eventually({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 })
+        else { return [] }
+        let link = AmqpLink("publisher", to: cluster.brokers[0], onEvent: scenario.handle)
+        guard simulator.eventually({ scenario.isReady && cluster.isInSync }) else { return [] }
         var counts: [Int] = []
         for queueCount in queueCounts {
-            guard let count = one.measureBurst(link, queueCount: queueCount) else { break }
+            guard let count = scenario.measureBurst(link, queueCount: queueCount) else { break }
             counts.append(count)
         }
         return counts
@@ -43,17 +47,17 @@ package final class AmqpReadAhead {
 
     private func measureBurst(_ link: AmqpLink, queueCount: Int) -> Int? {
         // The connection learns where its publishes go together with their confirms.
-        publish(2, link, queueCount: queueCount)
-        guard world.run(seconds: 60, until: { self.unconfirmed.isEmpty }) else { return nil }
+        publish(2, link: link, queueCount: queueCount)
+        guard simulator.run(seconds: 60, until: { self.unconfirmed.isEmpty }) else { return nil }
         let formerCount = link.readByBrokerCount
         cluster.separate(link.broker, from: cluster.brokers, for: 300_000_000)
-        publish(AmqpReadAhead.burstCount, link, queueCount: queueCount)
+        publish(AmqpReadAhead.burstCount, link: link, queueCount: queueCount)
         var count = 0
-        world.after(200_000_000) { count = link.readByBrokerCount - formerCount }
-        return world.run(seconds: 60, until: { self.unconfirmed.isEmpty }) ? count : nil
+        simulator.after(200_000_000) { count = link.readByBrokerCount - formerCount }
+        return simulator.run(seconds: 60, until: { self.unconfirmed.isEmpty }) ? count : nil
     }
 
-    private func publish(_ count: Int, _ link: AmqpLink, queueCount: Int) {
+    private func publish(_ count: Int, link: AmqpLink, queueCount: Int) {
         let tags = lastTag + 1...lastTag + count
         lastTag = tags.upperBound
         unconfirmed.formUnion(tags)
@@ -62,11 +66,11 @@ package final class AmqpReadAhead {
         }
     }
 
-    private func handle(_ link: AmqpLink, _ event: AmqpLink.Event) {
+    private func handle(_ link: AmqpLink, event: AmqpLink.Event) {
         switch event {
         case .opened:
-            for queue in queues { link.call(.declareQueue, .reserved.names(queue).bits(2).long([])) }
-            link.call(.selectConfirms, AmqpFields().bits(0)) { self.isReady = true }
+            for queue in queues { link.call(.declareQueue, fields: .reserved.shortStrings(queue).bits(2).long([])) }
+            link.call(.selectConfirms, fields: AmqpFields().bits(0)) { self.isReady = true }
         case .confirmed(let last, let isMultiple, isStored: true):
             if isMultiple { unconfirmed = unconfirmed.filter { $0 > last } } else { unconfirmed.remove(last) }
         default: break

@@ -1,5 +1,5 @@
-// One publisher of AMQP that sends messages for a second to fifty queues on three brokers: how many batches do they take, and how
-// long? The time is simulated, so that these numbers are the same on each machine.
+// Measures batch count and confirm latency for an AMQP publisher that sends to 50 queues on three brokers for one
+// second. Time is simulated, so the results are the same on every machine.
 
 import Basics
 import Broker
@@ -42,32 +42,35 @@ package final class AmqpStream {
         cluster.internet.linkRate = 1 << 30
     }
 
-    /// `hasDeath`: another broker than the publisher's is killed in the middle.
-    package static func run(perSecond: Int64, lingerMs: Int, hasDeath: Bool = false) -> Outcome {
-        let one = AmqpStream(perSecond: perSecond, lingerMs: lingerMs)
-        let (cluster, world) = (one.cluster, one.cluster.world)
-        guard cluster.start(), world.repeated({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 }) else {
+    /// `killsBroker`: another broker than the publisher's is killed in the middle.
+    package static func run(perSecond: Int64, lingerMs: Int, killsBroker: Bool = false) -> Outcome {
+        let scenario = AmqpStream(perSecond: perSecond, lingerMs: lingerMs)
+        let cluster = scenario.cluster
+        let simulator = scenario.cluster.simulator
+        guard cluster.start(), simulator.eventually({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 })
+        else {
             return Outcome()
         }
-        let link = AmqpLink("publisher", to: cluster.brokers[0], onEvent: one.handle)
-        world.pass(seconds: 10)
-        link.after(0) { one.publish(link) }
-        if hasDeath { world.after(500_000_000) { cluster.brokers[1].kill(power: false) } }
-        world.pass(seconds: 1)
-        one.isSending = false
-        _ = world.run(seconds: 60) { one.sentAt.isEmpty }
-        for index in one.queues.indices { one.readLog(index) }
-        return one.outcome
+        let link = AmqpLink("publisher", to: cluster.brokers[0], onEvent: scenario.handle)
+        simulator.pass(seconds: 10)
+        link.after(0) { scenario.publish(link) }
+        if killsBroker { simulator.after(500_000_000) { cluster.brokers[1].kill(power: false) } }
+        simulator.pass(seconds: 1)
+        scenario.isSending = false
+        _ = simulator.run(seconds: 60) { scenario.sentAt.isEmpty }
+        for index in scenario.queues.indices { scenario.readLog(index) }
+        return scenario.outcome
     }
 
-    private func handle(_ link: AmqpLink, _ event: AmqpLink.Event) {
+    private func handle(_ link: AmqpLink, event: AmqpLink.Event) {
         switch event {
         case .opened:
-            for queue in queues { link.call(.declareQueue, .reserved.names(queue).bits(2).long([])) }
-            link.call(.selectConfirms, AmqpFields().bits(0))
+            for queue in queues { link.call(.declareQueue, fields: .reserved.shortStrings(queue).bits(2).long([])) }
+            link.call(.selectConfirms, fields: AmqpFields().bits(0))
         case .confirmed(let last, let isMultiple, isStored: true):
             for (tag, time) in sentAt where tag == last || isMultiple && tag < last {
-                (sentAt[tag], outcome.longestWait) = (nil, max(outcome.longestWait, cluster.world.now - time))
+                sentAt[tag] = nil
+                outcome.longestWait = max(outcome.longestWait, cluster.simulator.now - time)
                 outcome.confirmedCount += 1
             }
         default: break
@@ -78,7 +81,7 @@ package final class AmqpStream {
         guard isSending else { return }
         link.publish("\(outcome.sentCount)", to: "", key: queues[outcome.sentCount % queues.count])
         outcome.sentCount += 1
-        sentAt[outcome.sentCount] = cluster.world.now
+        sentAt[outcome.sentCount] = cluster.simulator.now
         link.after(gap) { self.publish(link) }
     }
 
@@ -86,7 +89,7 @@ package final class AmqpStream {
         let topic = "queue.\(queues[index])"
         let log = cluster.leader(of: topic)?.broker?.replicas.view.topic(topic)?.replicas[0]?.log
         var bodies: [Int?] = []
-        for batch in (try? log?.batches(from: .zero, countMax: 1 << 30)) ?? [] {
+        for batch in (try? log?.batches(from: .zero, maxCount: 1 << 30)) ?? [] {
             outcome.batchCount += 1
             var reader = try? RecordReader(batch, expansionLimit: .max)
             while let record = try? reader?.next() { bodies.append(Int(record.value?.string ?? "")) }

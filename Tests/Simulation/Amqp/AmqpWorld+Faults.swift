@@ -1,67 +1,71 @@
-// What goes wrong in a world of AMQP. Each fault strikes while messages are under way, and lasts for a moment, for longer than a session, or
-// for longer than brokers wait for each other. Then all replicas get in sync again, so that a loss of power costs no records.
+// Fault injection for `AmqpScenario`. Each fault hits while messages are in flight, and is either brief, longer than a
+// broker session, or longer than the inter-broker timeout. All replicas then rejoin the ISR, so that a later power loss
+// loses no records.
 
-extension AmqpWorld {
+extension AmqpScenario {
     private static let second: Int64 = 1_000_000_000
 
-    func breakSomething() {
-        let leader = cluster.leader(of: "queue.\(AmqpWorld.queues[world.number(in: 0...1)])") ?? anyBroker()
-        let victim = world.chance(60) ? leader : anyBroker()
-        let seconds = Int64(world.chance(50) ? world.number(in: 1...4) : world.chance(60) ? 13 : 36)
-        hurry()
-        switch world.number(in: 0...11) {
+    func injectFault() {
+        let leader = cluster.leader(of: "queue.\(AmqpScenario.queues[simulator.number(in: 0...1)])") ?? anyBroker()
+        let victim = simulator.chance(60) ? leader : anyBroker()
+        let seconds = Int64(simulator.chance(50) ? simulator.number(in: 1...4) : simulator.chance(60) ? 13 : 36)
+        startPublishes()
+        switch simulator.number(in: 0...11) {
         case 0, 1: restart(victim, after: min(seconds, 13)) { $0.kill(power: false) }
         case 2: restart(victim, after: max(min(seconds, 13), 8)) { $0.kill(power: true) }
         case 3: restart(victim, after: min(seconds, 13)) { $0.stop() }
         case 4: restart(cluster.machines[0], after: min(seconds, 13)) { $0.kill(power: false) }
         case 5: breakConnections(of: victim)
         default:
-            hinder(victim, for: seconds * AmqpWorld.second)
-            world.pass(seconds: seconds)
-            // What the leader could not store or say meanwhile goes with it.
-            if world.chance(40) { restart(leader, after: 2) { $0.kill(power: false) } }
+            impair(victim, for: seconds * AmqpScenario.second)
+            simulator.pass(seconds: seconds)
+            // Killing the leader loses whatever it could not persist or send during the fault.
+            if simulator.chance(40) { restart(leader, after: 2) { $0.kill(power: false) } }
         }
-        let isWell = world.repeated { cluster.machines.allSatisfy(\.hasStarted) && cluster.isInSync }
-        if !isWell { oracle.violate("the cluster does not recover") }
+        let isHealthy = simulator.eventually { cluster.machines.allSatisfy(\.hasStarted) && cluster.isInSync }
+        if !isHealthy { oracle.recordViolation("the cluster does not recover") }
     }
 
-    /// Has messages published, and lets them get some of their way.
-    private func hurry() {
-        for publisher in publishers { publisher.hurry() }
+    /// Triggers publishes and runs until they are in flight.
+    private func startPublishes() {
+        for publisher in publishers { publisher.publishSoon() }
         var isTime = false
-        world.after(world.delay(upTo: 30_000)) { isTime = true }
-        _ = world.run(seconds: 1) { isTime }
+        simulator.after(simulator.delay(upTo: 30_000)) { isTime = true }
+        _ = simulator.run(seconds: 1) { isTime }
     }
 
-    private func restart(_ machine: Machine, after seconds: Int64, _ end: (Machine) -> Void) {
-        oracle.trouble(machine, for: seconds * AmqpWorld.second)
+    private func restart(_ machine: Machine, after seconds: Int64, end: (Machine) -> Void) {
+        oracle.markImpaired(machine, for: seconds * AmqpScenario.second)
         end(machine)
-        world.pass(seconds: seconds)
-        world.addTrace("START \(machine.name)")
+        simulator.pass(seconds: seconds)
+        simulator.addTrace("START \(machine.name)")
         machine.start()
     }
 
-    /// What is on its way is lost, again and again. That is no trouble: brokers connect anew.
+    /// Repeatedly drops connections and their in-flight data. Brokers reconnect, so the oracle does not treat them as
+    /// impaired.
     private func breakConnections(of victim: Machine) {
-        world.addTrace("BREAK connections")
+        simulator.addTrace("BREAK connections")
         for _ in 0..<8 {
-            cluster.internet.cut(victim.life)
-            hurry()
+            cluster.internet.dropConnections(victim.lifetime)
+            startPublishes()
         }
         cluster.internet.breakChance = 1
-        world.pass(seconds: 3)
+        simulator.pass(seconds: 3)
         cluster.internet.breakChance = 0
     }
 
-    private func hinder(_ victim: Machine, for duration: Int64) {
-        oracle.trouble(victim, for: duration)
+    private func impair(_ victim: Machine, for duration: Int64) {
+        oracle.markImpaired(victim, for: duration)
         let others = cluster.machines.filter { $0 !== victim }
         let what: String
-        switch world.number(in: 0...6) {
-        case 0: (what, victim.life.stalledUntil) = ("stands still", world.now + duration)
+        switch simulator.number(in: 0...6) {
+        case 0:
+            what = "stands still"
+            victim.lifetime.stalledUntil = simulator.now + duration
         case 1:
             what = "is slow"
-            cluster.internet.slow(victim.name, by: world.number(in: 10_000...1_000_000), for: duration)
+            cluster.internet.slow(victim.name, by: simulator.number(in: 10_000...1_000_000), for: duration)
         case 2, 3:
             what = "is cut off"
             cluster.separate(victim, from: others, for: duration)
@@ -69,11 +73,11 @@ extension AmqpWorld {
             what = "does not reach the controller"
             cluster.separate(victim, from: [others[0]], for: duration)
         default:
-            let other = others[world.number(in: 1...2)]
+            let other = others[simulator.number(in: 1...2)]
             what = "is not heard by \(other.name)"
-            oracle.trouble(other, for: duration)
+            oracle.markImpaired(other, for: duration)
             cluster.internet.close(from: victim.name, to: other.name, for: duration)
         }
-        world.addTrace("FAULT \(victim.name) \(what) for \(duration / 1_000_000) ms")
+        simulator.addTrace("FAULT \(victim.name) \(what) for \(duration / 1_000_000) ms")
     }
 }

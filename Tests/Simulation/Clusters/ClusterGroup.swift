@@ -1,8 +1,9 @@
-// A group in a world of clusters: members of one protocol that read the first topic, crash, leave and come back, while the
-// coordinator's brokers are killed and cut off.
+// The consumer group of the cluster scenario. Its members read the first topic and crash, leave and rejoin, while
+// coordinator brokers are killed and partitioned.
 //
-// I14, as `CommitOracle` holds it: no member begins beyond what was delivered to the group without a gap, nor before what was told
-// to be committed before its question can have been asked. So commits survive their coordinator, and none goes back.
+// `CommitOracle` checks invariant I14: no member starts beyond the contiguously delivered prefix, or below a commit
+// that was acknowledged before it fetched its offsets. Commits therefore survive coordinator failover and never
+// regress.
 
 import Basics
 import Bytes
@@ -10,15 +11,15 @@ import Client
 import Environment
 import Records
 
-/// What a group was given and what it was told.
+/// Tracks a group's deliveries and acknowledged commits.
 final class CommitOracle {
-    /// No answer is older than this when it arrives: requests give up before.
-    private static let answerAgeMax: Int64 = 5_000_000_000
+    /// The maximum age of a response on arrival. Requests time out sooner.
+    private static let maxResponseAge: Int64 = 5_000_000_000
 
     private let oracle: ClusterOracle
     private var delivered: [TopicPartition: (seen: Set<Int64>, prefix: Int64)] = [:]
-    /// By partition: when which offset was told to be committed, the greatest last.
-    private var told: [TopicPartition: [(at: Int64, offset: Int64)]] = [:]
+    /// Acknowledged commits per partition, in ascending order.
+    private var acknowledgedCommits: [TopicPartition: [(at: Int64, offset: Int64)]] = [:]
 
     init(_ oracle: ClusterOracle) { self.oracle = oracle }
 
@@ -35,26 +36,30 @@ final class CommitOracle {
         return prefix
     }
 
-    func deliver(_ partition: TopicPartition, _ offsets: Range<Int64>) {
+    func deliver(_ partition: TopicPartition, offsets: Range<Int64>) {
         delivered[partition, default: ([], 0)].seen.formUnion(offsets)
         _ = prefix(partition)
     }
 
-    func commit(_ member: String, _ partition: TopicPartition, _ offset: Int64) {
+    func commit(_ member: String, partition: TopicPartition, offset: Int64) {
         if offset > prefix(partition) {
-            oracle.violate("I14 \(member) was told that \(partition) is committed at \(offset); \(prefix(partition)) was delivered")
+            oracle.recordViolation(
+                "I14 \(member) was told that \(partition) is committed at \(offset); \(prefix(partition)) was delivered"
+            )
         }
-        guard told[partition]?.last.map({ $0.offset < offset }) ?? true else { return }
-        told[partition, default: []].append((oracle.world.now, offset))
+        guard acknowledgedCommits[partition]?.last.map({ $0.offset < offset }) ?? true else { return }
+        acknowledgedCommits[partition, default: []].append((oracle.simulator.now, offset))
     }
 
-    func begin(_ member: String, _ partition: TopicPartition, at offset: Int64) {
+    func begin(_ member: String, partition: TopicPartition, at offset: Int64) {
         if offset > prefix(partition) {
-            oracle.violate("I14 \(member) begins \(partition) at \(offset), and \(prefix(partition)) was delivered")
+            oracle.recordViolation(
+                "I14 \(member) begins \(partition) at \(offset), and \(prefix(partition)) was delivered")
         }
-        let horizon = oracle.world.now - CommitOracle.answerAgeMax
-        if let known = told[partition]?.last(where: { $0.at <= horizon }), known.offset > offset {
-            oracle.violate("I14 \(member) begins \(partition) at \(offset), and \(known.offset) was committed long ago")
+        let horizon = oracle.simulator.now - CommitOracle.maxResponseAge
+        if let known = acknowledgedCommits[partition]?.last(where: { $0.at <= horizon }), known.offset > offset {
+            oracle.recordViolation(
+                "I14 \(member) begins \(partition) at \(offset), and \(known.offset) was committed long ago")
         }
     }
 }
@@ -64,19 +69,20 @@ private final class ClusterMember: ClusterClientProcess {
     private(set) var isOver = false
     private let internet: VirtualInternet
     private let commits: CommitOracle
-    private lazy var consumer = GroupConsumer(client, settings)
+    private lazy var consumer = GroupConsumer(client, settings: settings)
     private let groupProtocol: GroupProtocol
     private let assignors: [ClassicAssignor]
 
     init(
-        _ name: String, _ internet: VirtualInternet, _ oracle: ClusterOracle, _ commits: CommitOracle, _ bootstrap: [SocketAddress],
-        _ groupProtocol: GroupProtocol, _ assignors: [ClassicAssignor]
+        _ name: String, internet: VirtualInternet, oracle: ClusterOracle, commits: CommitOracle,
+        bootstrap: [SocketAddress],
+        groupProtocol: GroupProtocol, assignors: [ClassicAssignor]
     ) {
         self.internet = internet
         self.commits = commits
         self.groupProtocol = groupProtocol
         self.assignors = assignors
-        super.init(name, oracle.world, internet, oracle, bootstrap)
+        super.init(name, oracle.simulator, internet, oracle, bootstrap)
     }
 
     private var settings: GroupConsumerSettings {
@@ -94,61 +100,64 @@ private final class ClusterMember: ClusterClientProcess {
     }
 
     func start() {
-        consumer.onEvent = { [weak self] event in self?.take(event) }
-        inside { self.consumer.start() }
+        consumer.onEvent = { [weak self] event in self?.handle(event) }
+        onLoop { self.consumer.start() }
     }
 
-    private func take(_ event: GroupConsumer.Event) {
+    private func handle(_ event: GroupConsumer.Event) {
         guard !isOver else { return }
         switch event {
         case .records(let records):
             let loop = client.loop
-            _ = loop.schedule(at: loop.now + .nanoseconds(world.delay(upTo: 50_000))) { [self] in
+            _ = loop.schedule(at: loop.now + .nanoseconds(simulator.delay(upTo: 50_000))) { [self] in
                 guard !isOver else { return }
-                commits.deliver(records.partition, records.from.rawValue..<records.next.rawValue)
+                commits.deliver(records.partition, offsets: records.from.rawValue..<records.next.rawValue)
                 consumer.release(records)
             }
         case .end, .revoking: break
         case .assigned(let begun):
-            world.addTrace("\(name) reads \(begun.map { "\($0.partition)@\($0.offset)" })")
-            for entry in begun { commits.begin(name, entry.partition, at: entry.offset.rawValue) }
-        case .revoked(let partitions, let isLost): world.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions)")
+            simulator.addTrace("\(name) reads \(begun.map { "\($0.partition)@\($0.offset)" })")
+            for entry in begun { commits.begin(name, partition: entry.partition, at: entry.offset.rawValue) }
+        case .revoked(let partitions, let isLost):
+            simulator.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions)")
         case .committed(let offsets):
-            for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) { commits.commit(name, partition, offset.rawValue) }
-        case .commitFailed(let error): world.addTrace("\(name) commit: \(error)")
+            for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
+                commits.commit(name, partition: partition, offset: offset.rawValue)
+            }
+        case .commitFailed(let error): simulator.addTrace("\(name) commit: \(error)")
         case .failed(let error):
-            world.addTrace("\(name) failed: \(error)")
-            if case .timedOut = error {} else { oracle.violate("\(name) failed: \(error)") }
+            simulator.addTrace("\(name) failed: \(error)")
+            if case .timedOut = error {} else { oracle.recordViolation("\(name) failed: \(error)") }
             crash()
         }
     }
 
-    /// Ends without a word.
+    /// Exits without leaving the group.
     func crash() {
         guard !isOver else { return }
-        world.addTrace("\(name) ends")
+        simulator.addTrace("\(name) ends")
         isOver = true
-        life.isAlive = false
-        internet.died(life)
+        lifetime.isAlive = false
+        internet.died(lifetime)
     }
 
-    /// Leaves in order.
+    /// Leaves the group gracefully.
     func leave() {
         guard !isOver else { return }
-        world.addTrace("\(name) leaves")
+        simulator.addTrace("\(name) leaves")
         isOver = true
-        inside {
+        onLoop {
             self.consumer.close(deadline: self.client.loop.now + .seconds(5)) {
-                self.inside {
-                    self.life.isAlive = false
-                    self.internet.died(self.life)
+                self.onLoop {
+                    self.lifetime.isAlive = false
+                    self.internet.died(self.lifetime)
                 }
             }
         }
     }
 }
 
-/// The members of the world's group.
+/// Starts, stops and restarts the group's members.
 final class ClusterGroup {
     static let id = "g"
 
@@ -162,48 +171,56 @@ final class ClusterGroup {
     private var startsAt: [Int64]
     private var number = 0
 
-    init(_ internet: VirtualInternet, _ oracle: ClusterOracle, _ bootstrap: [SocketAddress]) {
-        let world = oracle.world
-        (self.internet, self.oracle, self.bootstrap) = (internet, oracle, bootstrap)
+    init(_ internet: VirtualInternet, oracle: ClusterOracle, bootstrap: [SocketAddress]) {
+        let simulator = oracle.simulator
+        self.internet = internet
+        self.oracle = oracle
+        self.bootstrap = bootstrap
         commits = CommitOracle(oracle)
-        groupProtocol = world.chance(50) ? .consumer : .classic
-        assignors = world.chance(50) ? [.range] : [.cooperativeSticky]
-        let seats = world.number(in: 1...3)
-        members = Array(repeating: nil, count: seats)
-        startsAt = (0..<seats).map { _ in world.delay(upTo: 3_000_000) }
+        groupProtocol = simulator.chance(50) ? .consumer : .classic
+        assignors = simulator.chance(50) ? [.range] : [.cooperativeSticky]
+        let memberCount = simulator.number(in: 1...3)
+        members = Array(repeating: nil, count: memberCount)
+        startsAt = (0..<memberCount).map { _ in simulator.delay(upTo: 3_000_000) }
     }
 
-    /// The topic is there: from now on members come.
-    func open() { startsAt = startsAt.map { $0 + oracle.world.now } }
+    /// Schedules the members' starts, once the topic exists.
+    func open() { startsAt = startsAt.map { $0 + oracle.simulator.now } }
 
-    /// Has members come back that ended.
+    /// Restarts members that have exited.
     func maintain() {
-        let world = oracle.world
+        let simulator = oracle.simulator
         for index in members.indices {
             if let member = members[index], member.isOver {
                 members[index] = nil
-                startsAt[index] = world.now + 100_000_000 + world.delay(upTo: 4_000_000)
+                startsAt[index] = simulator.now + 100_000_000 + simulator.delay(upTo: 4_000_000)
             }
-            guard members[index] == nil, startsAt[index] <= world.now else { continue }
+            guard members[index] == nil, startsAt[index] <= simulator.now else { continue }
             number += 1
-            let member = ClusterMember("m\(number)", internet, oracle, commits, bootstrap, groupProtocol, assignors)
-            world.addTrace("m\(number) starts, \(groupProtocol.rawValue)")
+            let member = ClusterMember(
+                "m\(number)", internet: internet, oracle: oracle, commits: commits, bootstrap: bootstrap,
+                groupProtocol: groupProtocol, assignors: assignors)
+            simulator.addTrace("m\(number) starts, \(groupProtocol.rawValue)")
             members[index] = member
             member.start()
         }
     }
 
     func disturb() {
-        let world = oracle.world
-        let member = members[world.number(in: 0...members.count - 1)]
-        if world.chance(50) { member?.crash() } else { member?.leave() }
+        let simulator = oracle.simulator
+        let member = members[simulator.number(in: 0...members.count - 1)]
+        if simulator.chance(50) { member?.crash() } else { member?.leave() }
     }
 
     /// What is still to be delivered or committed, of partitions that end at `ends`; nil if nothing is.
-    func unsettled(_ ends: [TopicPartition: Int64], _ committed: [TopicPartition: Int64]) -> String? {
+    func unsettled(_ ends: [TopicPartition: Int64], committed: [TopicPartition: Int64]) -> String? {
         for (partition, end) in ends.sorted(by: { $0.key < $1.key }) where partition.topic == "t0" {
-            if commits.prefix(partition) < end { return "\(partition) is delivered up to \(commits.prefix(partition)) of \(end)" }
-            if committed[partition] ?? 0 != end { return "\(partition) is committed at \(committed[partition] ?? -1) of \(end)" }
+            if commits.prefix(partition) < end {
+                return "\(partition) is delivered up to \(commits.prefix(partition)) of \(end)"
+            }
+            if committed[partition] ?? 0 != end {
+                return "\(partition) is committed at \(committed[partition] ?? -1) of \(end)"
+            }
         }
         return nil
     }

@@ -1,33 +1,32 @@
-// The truth about a cluster's partitions, held against all that its clients see. Invariants by their numbers:
+// Checks everything that clients observe against a model of the cluster's partitions:
 //
-// I1   what was acknowledged stands where its producer was told, until an operator has it deleted
-// I8   nobody reads at or above the high watermark, and nothing is acknowledged there
-// I9   an offset names one value for ever and for all observers
-// I10  what was acknowledged at or below an offset that somebody read is read, too
-// I11  a reader gets each offset, in order; a producer's acknowledged records stand in the order in which they were sent
-// I13  an idempotent producer's record stands once
+// - I1: An acknowledged record stays at its offset until an operator deletes it.
+// - I8: No record at or above the high watermark is read or acknowledged.
+// - I9: An offset always has the same value, for all observers.
+// - I10: A consumer sees every acknowledged record up to the offset that it has read.
+// - I11: A consumer gets every offset in order, and a producer's acknowledged records are stored in send order.
+// - I13: An idempotent producer's record is stored once.
 //
-// What nodes believe is held against `ClusterOracle+Metadata` (I3, I4, I7), what their logs hold against `ReplicaOracle` (I1-I6),
-// what groups are told against `CommitOracle` (I14).
+// The metadata extension checks I3, I4 and I7, `ReplicaOracle` checks the logs (I1-I6), and `CommitOracle` checks
+// groups (I14).
 
 import Basics
 import ClusterImage
 
-/// What is known of one world.
 final class ClusterOracle {
     private struct ExpectedPartition {
         var acknowledged: [Int64: String] = [:]
         var seen: [Int64: String] = [:]
-        /// Acknowledged as repeated: the broker did not tell where they stand.
+        /// Values acknowledged as duplicates, without an offset.
         var unplaced: [String] = []
         /// The last offset and number that each idempotent producer was told.
         var last: [Substring: (number: Int, offset: Int64)] = [:]
         var maxAcknowledged: Int64 = -1
     }
 
-    let world: World
+    let simulator: Simulator
     let minInSync: Int
-    /// Topics that were to be deleted: nothing is promised of them any more.
+    /// Topics whose deletion was requested. They are no longer checked.
     private(set) var deleted: Set<String> = []
     private var expectedPartitions: [TopicPartition: ExpectedPartition] = [:]
     private(set) var violations: [String] = []
@@ -36,19 +35,21 @@ final class ClusterOracle {
     let deletions: Deletions
     var metadata = ExpectedMetadata()
 
-    init(_ world: World, minInSync: Int) {
-        self.world = world
-        deletions = Deletions(world)
+    init(_ simulator: Simulator, minInSync: Int) {
+        self.simulator = simulator
+        deletions = Deletions(simulator)
         self.minInSync = minInSync
     }
 
-    func violate(_ text: String) {
+    func recordViolation(_ text: String) {
         guard violations.count < 10 else { return }
-        world.addTrace("VIOLATION \(text)")
+        simulator.addTrace("VIOLATION \(text)")
         violations.append(text)
     }
 
-    var acknowledgedCount: Int { expectedPartitions.values.reduce(0) { $0 + $1.acknowledged.count + $1.unplaced.count } }
+    var acknowledgedCount: Int {
+        expectedPartitions.values.reduce(0) { $0 + $1.acknowledged.count + $1.unplaced.count }
+    }
 
     /// The first offset that is not known to be acknowledged.
     func end(of partition: TopicPartition) -> Int64 { (expectedPartitions[partition]?.maxAcknowledged ?? -1) + 1 }
@@ -60,8 +61,9 @@ final class ClusterOracle {
 
     // MARK: Records
 
-    /// Values are `PRODUCER/NUMBER`; those of producers without idempotence begin with `q`, and may stand more than once.
-    static func isPlain(_ value: some StringProtocol) -> Bool { value.hasPrefix("q") }
+    /// Values have the form `PRODUCER/NUMBER`. Those from non-idempotent producers start with `q` and may be
+    /// duplicated.
+    static func isNonIdempotent(_ value: some StringProtocol) -> Bool { value.hasPrefix("q") }
 
     func acknowledge(_ value: String, in partition: TopicPartition, at offset: Int64) {
         guard !deleted.contains(partition.topic) else { return }
@@ -69,88 +71,94 @@ final class ClusterOracle {
             expectedPartitions[partition, default: ExpectedPartition()].unplaced.append(value)
             return
         }
-        check(value, partition, offset)
+        check(value, partition: partition, offset: offset)
         if !isCommitted(partition, offset) {
-            violate("I8 \(value) was acknowledged at \(partition)@\(offset), above the high watermark")
+            recordViolation("I8 \(value) was acknowledged at \(partition)@\(offset), above the high watermark")
         }
         let isLast = offset >= end(of: partition)
         expectedPartitions[partition, default: ExpectedPartition()].acknowledged[offset] = value
         if isLast { expectedPartitions[partition]?.maxAcknowledged = offset }
-        inOrder(value, partition, offset)
+        checkProducerOrder(value, partition: partition, offset: offset)
     }
 
-    private func inOrder(_ value: String, _ partition: TopicPartition, _ offset: Int64) {
+    private func checkProducerOrder(_ value: String, partition: TopicPartition, offset: Int64) {
         let parts = value.split(separator: "/")
-        guard !ClusterOracle.isPlain(value), parts.count == 2, let number = Int(parts[1]) else { return }
+        guard !ClusterOracle.isNonIdempotent(value), parts.count == 2, let number = Int(parts[1]) else { return }
         if let last = expectedPartitions[partition]?.last[parts[0]], (last.number < number) != (last.offset < offset) {
-            violate("I11 \(value) is at \(partition)@\(offset), and \(parts[0])/\(last.number) at \(last.offset)")
+            recordViolation(
+                "I11 \(value) is at \(partition)@\(offset), and \(parts[0])/\(last.number) at \(last.offset)")
         }
         expectedPartitions[partition]?.last[parts[0]] = (number, offset)
     }
 
     /// A reader that has had all before `offset` reads `value` there.
-    func see(_ value: String, in partition: TopicPartition, at offset: Int64, by reader: String, expected: Int64) {
+    func recordRead(_ value: String, in partition: TopicPartition, at offset: Int64, by reader: String, expected: Int64)
+    {
         guard !deleted.contains(partition.topic) else { return }
-        if offset != expected { violate("I11 \(reader) was given \(partition)@\(offset) instead of \(expected)") }
-        check(value, partition, offset)
+        if offset != expected {
+            recordViolation("I11 \(reader) was given \(partition)@\(offset) instead of \(expected)")
+        }
+        check(value, partition: partition, offset: offset)
         if !isCommitted(partition, offset) {
-            violate("I8 \(reader) reads \(partition)@\(offset), above the high watermark")
+            recordViolation("I8 \(reader) reads \(partition)@\(offset), above the high watermark")
         }
         expectedPartitions[partition, default: ExpectedPartition()].seen[offset] = value
     }
 
-    /// Somebody finds that the partition begins at `offset`: what is before was to be deleted.
-    func begins(_ partition: TopicPartition, at offset: Int64, by reader: String) {
-        guard offset > 0, !deleted.contains(partition.topic), !Namesakes.expires(partition.topic) else { return }
+    /// Checks that an observed log start offset is explained by a requested deletion.
+    func checkLogStart(_ partition: TopicPartition, at offset: Int64, by reader: String) {
+        guard offset > 0, !deleted.contains(partition.topic), !TopicRecreator.expires(partition.topic) else { return }
         let bound = deletions.bound(partition)
         if offset > bound {
-            violate("I1 \(partition) begins at \(offset) for \(reader), and what is before \(bound) was to be deleted")
+            recordViolation(
+                "I1 \(partition) begins at \(offset) for \(reader), and what is before \(bound) was to be deleted")
         }
     }
 
-    private func check(_ value: String, _ partition: TopicPartition, _ offset: Int64) {
+    private func check(_ value: String, partition: TopicPartition, offset: Int64) {
         let truth = expectedPartitions[partition]
         if let known = truth?.acknowledged[offset], known != value {
-            violate("I10 \(partition)@\(offset) was acknowledged as \(known) and is \(value)")
+            recordViolation("I10 \(partition)@\(offset) was acknowledged as \(known) and is \(value)")
         } else if let known = truth?.seen[offset], known != value {
-            violate("I9 \(partition)@\(offset) was \(known) and is \(value)")
+            recordViolation("I9 \(partition)@\(offset) was \(known) and is \(value)")
         }
     }
 
-    // MARK: The end
+    // MARK: Final checks
 
     /// A whole read of a partition at the end, whose first record is at `start`.
     func final(_ values: [String], from start: Int64, of partition: TopicPartition) {
         let truth = expectedPartitions[partition] ?? ExpectedPartition()
         let end = start + Int64(values.count)
-        begins(partition, at: start, by: "the last reader")
+        checkLogStart(partition, at: start, by: "the last reader")
         for (offset, value) in truth.acknowledged.sorted(by: { $0.key < $1.key }) where offset >= end {
-            violate("I1 \(partition): \(value) at \(offset) was acknowledged and is gone; the log ends at \(end)")
+            recordViolation(
+                "I1 \(partition): \(value) at \(offset) was acknowledged and is gone; the log ends at \(end)")
         }
         for (offset, value) in truth.seen.sorted(by: { $0.key < $1.key }) where offset >= end {
-            violate("I9 \(partition): \(value) at \(offset) was read and is gone; the log ends at \(end)")
+            recordViolation("I9 \(partition): \(value) at \(offset) was read and is gone; the log ends at \(end)")
         }
         var places: [String: Int] = [:]
         for (offset, value) in values.enumerated() {
-            if let first = places.updateValue(offset, forKey: value), !ClusterOracle.isPlain(value) {
-                violate("I13 \(partition): \(value) stands at \(first) and at \(offset)")
+            if let first = places.updateValue(offset, forKey: value), !ClusterOracle.isNonIdempotent(value) {
+                recordViolation("I13 \(partition): \(value) stands at \(first) and at \(offset)")
             }
         }
-        // Nobody knows whether it was deleted.
+        // A value without a known offset may have been deleted, unless the log starts at 0.
         for value in truth.unplaced where places[value] == nil && start == 0 {
-            violate("I1 \(partition): \(value) was acknowledged and is nowhere")
+            recordViolation("I1 \(partition): \(value) was acknowledged and is nowhere")
         }
-        checkOrder(values, partition, Set(truth.acknowledged.values).union(truth.unplaced))
+        checkOrder(values, partition: partition, acknowledged: Set(truth.acknowledged.values).union(truth.unplaced))
     }
 
     /// Acknowledged values stand in the order of their numbers.
-    private func checkOrder(_ values: [String], _ partition: TopicPartition, _ acknowledged: Set<String>) {
+    private func checkOrder(_ values: [String], partition: TopicPartition, acknowledged: Set<String>) {
         var last: [Substring: Int] = [:]
-        for value in values where acknowledged.contains(value) && !ClusterOracle.isPlain(value) {
+        for value in values where acknowledged.contains(value) && !ClusterOracle.isNonIdempotent(value) {
             let parts = value.split(separator: "/")
             guard parts.count == 2, let number = Int(parts[1]) else { continue }
             if let before = last.updateValue(number, forKey: parts[0]), before >= number {
-                violate("I11 \(partition): \(value) stands behind \(parts[0])/\(before)")
+                recordViolation("I11 \(partition): \(value) stands behind \(parts[0])/\(before)")
             }
         }
     }

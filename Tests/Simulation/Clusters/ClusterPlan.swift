@@ -1,8 +1,8 @@
-// What a world of clusters is made of: how many nodes, who of them votes, and what its topics promise.
+// The randomly chosen configuration of a cluster scenario: node count, voters and topic durability.
 //
-// The voters are named by the configuration (KIP-595), or by the log (KIP-853): then the controllers that do not vote join
-// by themselves, voters are taken out, and one of them may lose its disk. Timeouts, segments and snapshots are small, so that a
-// short history has many of everything.
+// The quorum is static (KIP-595) or dynamic (KIP-853). In a dynamic quorum, observers join automatically, voters are
+// removed, and one may lose its disk. Timeouts, segments and snapshots are small, so that a short run exercises them
+// often.
 
 import Basics
 import Broker
@@ -10,68 +10,70 @@ import Client
 import Environment
 import Metadata
 
-/// One cluster, chosen by chance.
 struct ClusterPlan {
     struct Node {
         var id: Int32
         var isController: Bool
         var isBroker: Bool
-        /// The folder that the first voters are known by, of one of them in a quorum that the log names.
+        /// The directory ID of an initial voter in a dynamic quorum.
         var voterDirectory: Uuid?
-        /// Its log folders; the first holds the metadata.
-        var folders = ["/data"]
+        /// The log directories. The first holds the metadata log.
+        var directories = ["/data"]
 
         var name: String { "n\(id)" }
     }
 
     let nodes: [Node]
-    /// The log names the voters.
+    /// Whether the voter set is stored in the metadata log (KIP-853).
     let isDynamic: Bool
     let replicationFactor: Int
     let minInSync: Int
-    /// Topics sync before a replica counts (`durability=fsync`).
-    let isStrict: Bool
-    /// Settings of all nodes that are chosen by chance.
+    /// Whether topics use `durability=fsync`.
+    let usesFsync: Bool
+    /// Randomly chosen settings shared by all nodes.
     private let common: [(key: String, value: String)]
 
-    init(_ world: World) {
-        let count = world.number(in: 1...7)
-        let isSeparate = count >= 2 && world.chance(25)
+    init(_ simulator: Simulator) {
+        let count = simulator.number(in: 1...7)
+        let isSeparate = count >= 2 && simulator.chance(25)
         let controllers: Int
         if isSeparate {
-            controllers = count >= 4 && world.chance(60) ? 3 : 1
+            controllers = count >= 4 && simulator.chance(60) ? 3 : 1
         } else if count <= 2 {
-            controllers = world.chance(50) ? 1 : count
+            controllers = simulator.chance(50) ? 1 : count
         } else {
-            controllers = count >= 5 && world.chance(40) ? 5 : 3
+            controllers = count >= 5 && simulator.chance(40) ? 5 : 3
         }
-        let isDynamic = world.chance(50)
-        let firstVoters = isDynamic && world.chance(50) ? world.number(in: 1...controllers) : controllers
+        let isDynamic = simulator.chance(50)
+        let firstVoters = isDynamic && simulator.chance(50) ? simulator.number(in: 1...controllers) : controllers
         self.isDynamic = isDynamic
-        let folders = ClusterPlan.folders(world)
+        let directories = ClusterPlan.directories(simulator)
         nodes = (1...count).map { id in
             let isBroker = !isSeparate || id > controllers
             return Node(
                 id: Int32(id), isController: id <= controllers, isBroker: isBroker,
-                voterDirectory: isDynamic && id <= firstVoters ? Uuid(high: world.next() >> 1, low: world.next()) : nil,
-                folders: isBroker ? folders : ["/data"])
+                voterDirectory: isDynamic && id <= firstVoters
+                    ? Uuid(high: simulator.next() >> 1, low: simulator.next()) : nil,
+                directories: isBroker ? directories : ["/data"])
         }
         let brokers = isSeparate ? count - controllers : count
-        replicationFactor = world.chance(70) ? min(3, brokers) : world.number(in: 1...brokers)
-        minInSync = replicationFactor >= 2 && world.chance(75) ? (replicationFactor >= 5 && world.chance(50) ? 3 : 2) : 1
-        isStrict = world.chance(35)
-        common = ClusterPlan.chosen(world) + ClusterPlan.transactional(world) + ClusterPlan.fetching(world)
+        replicationFactor = simulator.chance(70) ? min(3, brokers) : simulator.number(in: 1...brokers)
+        minInSync =
+            replicationFactor >= 2 && simulator.chance(75)
+            ? (replicationFactor >= 5 && simulator.chance(50) ? 3 : 2) : 1
+        usesFsync = simulator.chance(35)
+        common = ClusterPlan.chosen(simulator) + ClusterPlan.transactional(simulator) + ClusterPlan.fetching(simulator)
     }
 
-    /// In some worlds followers wait for many bytes. By chance of its own.
-    private static func fetching(_ world: World) -> [(key: String, value: String)] {
-        var random = SeededRandom(seed: world.seed ^ 0x6d69_6e62)
+    /// Some runs raise the followers' minimum fetch size. Uses a separate random stream.
+    private static func fetching(_ simulator: Simulator) -> [(key: String, value: String)] {
+        var random = SeededRandom(seed: simulator.seed ^ 0x6d69_6e62)
         return [("replica.fetch.min.bytes", ["1", "1", "1", "200", "5000"].randomElement(using: &random) ?? "1")]
     }
 
-    /// In some worlds transactional ids are forgotten, and their log is compacted, again and again. By chance of their own.
-    private static func transactional(_ world: World) -> [(key: String, value: String)] {
-        var random = SeededRandom(seed: world.seed ^ 0x7478_6964)
+    /// Some runs expire transactional IDs quickly. Uses a separate random stream.
+    private static func transactional(_ simulator: Simulator) -> [(key: String, value: String)] {
+        var random = SeededRandom(seed: simulator.seed ^ 0x7478_6964)
         let isShort = Int.random(in: 0...2, using: &random) == 0
         return [
             ("transaction.remove.expired.transaction.cleanup.interval.ms", "1000"),
@@ -79,14 +81,14 @@ struct ClusterPlan {
         ]
     }
 
-    /// The log folders of a broker, by chance of their own.
-    private static func folders(_ world: World) -> [String] {
-        var random = SeededRandom(seed: world.seed ^ 0x666f_6c64)
+    /// Chooses the brokers' log directories from a separate random stream.
+    private static func directories(_ simulator: Simulator) -> [String] {
+        var random = SeededRandom(seed: simulator.seed ^ 0x666f_6c64)
         return Array(["/data", "/more", "/last"].prefix([1, 1, 2, 3].randomElement(using: &random) ?? 1))
     }
 
-    private static func chosen(_ world: World) -> [(key: String, value: String)] {
-        func pick(_ values: Int...) -> String { String(values[world.number(in: 0...values.count - 1)]) }
+    private static func chosen(_ simulator: Simulator) -> [(key: String, value: String)] {
+        func pick(_ values: Int...) -> String { String(values[simulator.number(in: 0...values.count - 1)]) }
         return [
             ("offsets.topic.num.partitions", pick(1, 2, 3)), ("group.initial.rebalance.delay.ms", pick(0, 500)),
             ("metadata.log.max.record.bytes.between.snapshots", pick(1500, 6000, 20_000_000)),
@@ -97,8 +99,8 @@ struct ClusterPlan {
         ]
     }
 
-    /// Brokers beyond this number that ended without order, or lost what they had, may cost acknowledged records.
-    var lossesMax: Int { minInSync - 1 }
+    /// The number of brokers that can crash or lose data without losing acknowledged records.
+    var maxLosses: Int { minInSync - 1 }
 
     /// A minority of the voters may lose their disks: all controllers vote from the beginning, and the log names them.
     var mayWipeVoter: Bool {
@@ -113,15 +115,16 @@ struct ClusterPlan {
 
     var description: String {
         let roles = nodes.map { node in
-            (node.isController ? (isDynamic && node.voterDirectory == nil ? "o" : "c") : "") + (node.isBroker ? "b" : "")
+            (node.isController ? (isDynamic && node.voterDirectory == nil ? "o" : "c") : "")
+                + (node.isBroker ? "b" : "")
         }
         return "cluster of \(roles.joined(separator: " ")), voters \(isDynamic ? "in the log" : "configured"), "
-            + "\(replicationFactor) replicas, minimum \(minInSync), \(isStrict ? "fsync" : "page cache"), "
-            + "\(nodes.last?.folders.count ?? 1) folders"
+            + "\(replicationFactor) replicas, minimum \(minInSync), \(usesFsync ? "fsync" : "page cache"), "
+            + "\(nodes.last?.directories.count ?? 1) folders"
     }
 
-    /// How a node's first disk is formatted; nil if it does so by itself.
-    func formation(of node: Node) -> FormatOptions? {
+    /// Format options for a node's first disk, or nil if the node formats it at startup.
+    func formatOptions(of node: Node) -> FormatOptions? {
         guard isDynamic else { return nil }
         guard node.voterDirectory != nil else { return FormatOptions(voters: .none) }
         return FormatOptions(
@@ -144,7 +147,8 @@ struct ClusterPlan {
         if isDynamic {
             let servers = nodes.filter(\.isController).map { "\($0.name):9093" }.joined(separator: ",")
             quorum = [
-                ("controller.quorum.bootstrap.servers", servers), ("controller.quorum.auto.join.enable", "\(node.isController)"),
+                ("controller.quorum.bootstrap.servers", servers),
+                ("controller.quorum.auto.join.enable", "\(node.isController)"),
             ]
         } else {
             let voters = nodes.filter(\.isController).map { "\($0.id)@\($0.name):9093" }.joined(separator: ",")
@@ -152,10 +156,10 @@ struct ClusterPlan {
         }
         return quorum + common + [
             ("node.id", "\(node.id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"),
-            ("log.dirs", node.folders.joined(separator: ",")), ("process.roles", roles.joined(separator: ",")),
+            ("log.dirs", node.directories.joined(separator: ",")), ("process.roles", roles.joined(separator: ",")),
             ("listeners", listeners.joined(separator: ",")),
             ("controller.listener.names", "CONTROLLER"),
-            ("min.insync.replicas", "\(minInSync)"), ("log.durability", isStrict ? "fsync" : "page-cache"),
+            ("min.insync.replicas", "\(minInSync)"), ("log.durability", usesFsync ? "fsync" : "page-cache"),
             ("offsets.topic.replication.factor", "\(replicationFactor)"),
             ("transaction.state.log.replication.factor", "\(replicationFactor)"),
             ("transaction.state.log.min.isr", "\(minInSync)"), ("transaction.state.log.num.partitions", "2"),
@@ -170,13 +174,13 @@ struct ClusterPlan {
         ]
     }
 
-    /// A topic of this world.
+    /// Describes a topic with this plan's replication and durability.
     func topic(_ name: String, partitions: Int) -> NewTopic {
         var topic = NewTopic(name)
         topic.partitions = Int32(partitions)
         topic.replicationFactor = Int16(replicationFactor)
         topic.configs = [
-            ("min.insync.replicas", "\(minInSync)"), ("durability", isStrict ? "fsync" : "page-cache"),
+            ("min.insync.replicas", "\(minInSync)"), ("durability", usesFsync ? "fsync" : "page-cache"),
             // Many segments and index entries.
             ("internal.segment.bytes", "3000"), ("index.interval.bytes", "200"),
         ]

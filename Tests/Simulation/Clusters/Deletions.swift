@@ -1,5 +1,5 @@
-// What an operator has had deleted from the front of partitions (DeleteRecords, KIP-107): how far a log may begin, at most. A
-// request that got no answer may still be carried out.
+// Tracks DeleteRecords requests (KIP-107) to bound each partition's log start offset. A request without a response may
+// still be applied.
 
 import Basics
 import ClusterImage
@@ -7,41 +7,41 @@ import ClusterImage
 /// The greatest offsets that partitions may begin at.
 final class Deletions {
     /// No request is carried out later than this.
-    private static let ageMax: Int64 = 30_000_000_000
+    private static let maxAge: Int64 = 30_000_000_000
 
-    private let world: World
+    private let simulator: Simulator
     private var bounds: [TopicPartition: Int64] = [:]
-    /// Requests for all that is committed, which may be carried out yet.
+    /// The number of requests to delete up to the high watermark that may still be applied.
     private var open: [TopicPartition: Int] = [:]
-    /// Partitions with a request that one replica may have carried out and another not, which led since: nobody answered, or
-    /// the other was away, for which no leader waits.
+    /// Partitions whose replicas may have different start offsets, because a request got no response or a replica was
+    /// offline.
     private(set) var partial: Set<TopicPartition> = []
-    /// Whether all replicas begin at an offset, or behind it.
+    /// Whether all replicas start at or after an offset.
     var isEverywhere: (TopicPartition, Offset) -> Bool = { _, _ in true }
     /// The end of what is known to be committed.
     var committedEnd: (TopicPartition) -> Int64 = { _ in 0 }
 
-    init(_ world: World) { self.world = world }
+    init(_ simulator: Simulator) { self.simulator = simulator }
 
     /// Records before `offset` are to be deleted; all that are committed if it is nil.
-    func ask(_ partition: TopicPartition, before offset: Int64?) {
+    func recordRequest(_ partition: TopicPartition, before offset: Int64?) {
         if let offset {
             bounds[partition] = max(bounds[partition] ?? 0, offset)
             return
         }
         open[partition, default: 0] += 1
-        world.after(Deletions.ageMax) { [self] in
+        simulator.after(Deletions.maxAge) { [self] in
             _ = bound(partition)
             open[partition, default: 1] -= 1
         }
     }
 
-    /// A request was answered, or was not. `start`: where the partition begins by the answer.
-    func ended(_ partition: TopicPartition, start: Offset?) {
+    /// Records a request's outcome. `start` is the log start offset in the response, if one arrived.
+    func recordResponse(_ partition: TopicPartition, start: Offset?) {
         if start.map({ isEverywhere(partition, $0) }) != true { partial.insert(partition) }
     }
 
-    /// How far the partition may begin now.
+    /// The highest valid log start offset now.
     func bound(_ partition: TopicPartition) -> Int64 {
         if open[partition] ?? 0 > 0 { bounds[partition] = max(bounds[partition] ?? 0, committedEnd(partition)) }
         return bounds[partition] ?? 0

@@ -1,55 +1,56 @@
-// What a disk, a person or an old backup does to the folder of a partition while its node is stopped.
+// Removes data from a partition directory of a stopped node, as a disk failure, operator error or old backup would.
 
 import Basics
 import Log
 
-/// A loss that befalls one partition, chosen by `choice`.
-struct FolderLoss {
+/// Data loss in the partition that `choice` selects.
+struct DirectoryLoss {
     enum Kind {
         /// The last segment.
         case tail
         /// A segment with others on both sides.
         case middle
         case wholeFolder
-        /// The folder is as it was at the start before.
+        /// The directory reverts to its state at the previous start.
         case backup
 
-        /// The kinds to choose from. A lost middle counts twice, since few partitions of a world have so many segments.
+        /// `middle` is listed twice, because few partitions have enough segments for it.
         static let choices: [Kind] = [.tail, .middle, .middle, .wholeFolder, .backup]
     }
 
     var kind: Kind
     var choice: Int
 
-    func befall(_ node: ClusterNode, _ world: World) {
+    func apply(_ node: ClusterNode, simulator: Simulator) {
         let disk = node.machine.disk
-        func segments(_ folder: String) -> [Substring] {
-            disk.files(in: folder).filter { $0.hasSuffix(".log") }.map { $0.dropLast(".log".count) }
+        func segments(_ directory: String) -> [Substring] {
+            disk.files(in: directory).filter { $0.hasSuffix(".log") }.map { $0.dropLast(".log".count) }
         }
-        // Compaction leaves gaps, too, so nobody misses the middle of such a log.
-        let folders = node.partitionFolders.filter { folder in
-            kind != .middle || (segments(folder).count > 2 && !FolderLoss.isCompacted(folder))
+        // Compaction also leaves gaps, so a missing middle segment is undetectable in a compacted log.
+        let directories = node.partitionDirectories.filter { directory in
+            kind != .middle || (segments(directory).count > 2 && !DirectoryLoss.isCompacted(directory))
         }
-        guard !folders.isEmpty else { return }
-        let folder = folders[choice % folders.count]
-        let segments = segments(folder)
-        world.addTrace("LOSE \(node.plan.name) \(folder): \(kind)")
+        guard !directories.isEmpty else { return }
+        let directory = directories[choice % directories.count]
+        let segments = segments(directory)
+        simulator.addTrace("LOSE \(node.plan.name) \(directory): \(kind)")
         switch kind {
-        case .tail: lose(segments.last, in: folder, disk)
-        case .middle: lose(segments.dropFirst().dropLast().element(choice), in: folder, disk)
-        case .wholeFolder: disk.lose(folder)
-        case .backup: if let backup = node.backups[folder] { disk.restore(backup, at: folder) }
+        case .tail: lose(segments.last, in: directory, disk: disk)
+        case .middle: lose(segments.dropFirst().dropLast().element(choice), in: directory, disk: disk)
+        case .wholeFolder: disk.lose(directory)
+        case .backup: if let backup = node.backups[directory] { disk.restore(backup, at: directory) }
         }
     }
 
-    private static func isCompacted(_ folder: String) -> Bool {
-        let topic = folder.split(separator: "/").last.flatMap { LogFolder.partition(named: String($0)) }?.topic ?? ""
-        return topic == "__consumer_offsets" || Namesakes.isCompacted(topic)
+    private static func isCompacted(_ directory: String) -> Bool {
+        let topic =
+            directory.split(separator: "/").last.flatMap { LogDirectory.partition(named: String($0)) }?.topic ?? ""
+        return topic == "__consumer_offsets" || TopicRecreator.isCompacted(topic)
     }
 
-    private func lose(_ segment: Substring?, in folder: String, _ disk: VirtualDisk) {
+    private func lose(_ segment: Substring?, in directory: String, disk: VirtualDisk) {
         guard let segment else { return }
-        for file in disk.files(in: folder) where file.hasPrefix(segment + ".") { disk.lose(file) }
+        for file in disk.files(in: directory) where file.hasPrefix(segment + ".") { disk.lose(file) }
     }
 }
 

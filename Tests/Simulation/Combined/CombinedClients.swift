@@ -14,13 +14,13 @@ final class CombinedClients {
     private let ledger: MessageLedger
     var isSending = true
 
-    init(_ cluster: QueueCluster, _ ledger: MessageLedger) {
+    init(_ cluster: QueueCluster, ledger: MessageLedger) {
         self.cluster = cluster
         self.ledger = ledger
     }
 
-    private var world: World { cluster.world }
-    private var pause: Int64 { 200_000_000 + world.delay(upTo: 800_000) }
+    private var simulator: Simulator { cluster.simulator }
+    private var pause: Int64 { 200_000_000 + simulator.delay(upTo: 800_000) }
 
     // MARK: AMQP
 
@@ -30,15 +30,17 @@ final class CombinedClients {
         func publishNext(_ link: AmqpLink) {
             guard isSending else { return }
             name = ledger.send(from: "amqp-\(queue)\(exchange)", to: queue)
-            link.publish(name, to: exchange, key: queue, headers: AmqpFields().field("x-delay", world.number(in: 1...3000)))
+            link.publish(
+                name, to: exchange, key: queue,
+                headers: AmqpFields().field("x-delay", value: simulator.number(in: 1...3000)))
         }
         connect("publisher", again: { self.publish(to: queue, exchange: exchange) }) { [self] link, event in
             switch event {
-            case .opened: link.call(.selectConfirms, AmqpFields().bits(0)) { publishNext(link) }
+            case .opened: link.call(.selectConfirms, fields: AmqpFields().bits(0)) { publishNext(link) }
             case .confirmed(_, _, let isStored):
                 if isStored { ledger.confirm(name) }
                 link.after(pause) { publishNext(link) }
-            case .returned(let body): ledger.violate("\(body) has no route")
+            case .returned(let body): ledger.recordViolation("\(body) has no route")
             case .delivered, .ended: break
             }
         }
@@ -46,19 +48,21 @@ final class CombinedClients {
 
     func consume(_ queue: String) {
         connect("consumer", again: { self.consume(queue) }) { [self] link, event in
-            if case .opened = event { link.call(.consume, .reserved.names(queue, "").bits(0).long([])) }
+            if case .opened = event { link.call(.consume, fields: .reserved.shortStrings(queue, "").bits(0).long([])) }
             guard case .delivered(let body, let tag, let isRedelivered) = event else { return }
             ledger.deliver(body.messageName, isNew: !isRedelivered)
-            link.after(pause) { link.send(.ack, AmqpFields().number(tag, width: 8).bits(0)) }
+            link.after(pause) { link.send(.ack, fields: AmqpFields().number(tag, width: 8).bits(0)) }
         }
     }
 
     /// Connects to any broker. A loss of power closes no socket, so this also does the work of heartbeats.
-    private func connect(_ name: String, again: @escaping () -> Void, onEvent: @escaping (AmqpLink, AmqpLink.Event) -> Void) {
-        let broker = cluster.brokers[world.number(in: 0...2)]
-        let process = broker.life
+    private func connect(
+        _ name: String, again: @escaping () -> Void, onEvent: @escaping (AmqpLink, AmqpLink.Event) -> Void
+    ) {
+        let broker = cluster.brokers[simulator.number(in: 0...2)]
+        let process = broker.lifetime
         let link = AmqpLink(name, to: broker) { [self] link, event in
-            if case .ended = event { world.after(pause, again) } else { onEvent(link, event) }
+            if case .ended = event { simulator.after(pause, action: again) } else { onEvent(link, event) }
         }
         func watch() { link.after(QueueCluster.second) { process.isAlive ? watch() : link.end() } }
         watch()
@@ -67,36 +71,39 @@ final class CombinedClients {
     // MARK: Kafka
 
     private func makeClient(_ name: String) -> ClusterClient {
-        let environment = Environment.process(world, cluster.internet, ProcessLifetime(name))
+        let environment = Environment.process(simulator, internet: cluster.internet, lifetime: ProcessLifetime(name))
         var settings = ClientSettings(bootstrap: cluster.brokers.map { SocketAddress(host: $0.name, port: 9092) })
         settings.requestTimeout = .seconds(4)
-        settings.metadataAgeMax = .seconds(5)
+        settings.maxMetadataAge = .seconds(5)
         settings.channel.setupTimeout = .seconds(3)
-        return ClusterClient(environment, on: environment.loops[0], settings)
+        return ClusterClient(environment, on: environment.loops[0], settings: settings)
     }
 
-    private func later(in client: ClusterClient, _ action: @escaping () -> Void) {
-        if isSending { (client.loop as? VirtualLoop)?.enter(after: pause, action) }
+    private func later(in client: ClusterClient, action: @escaping () -> Void) {
+        if isSending { (client.loop as? VirtualLoop)?.enter(after: pause, action: action) }
     }
 
-    static func produceRequest(_ value: String, headers: [(String, String)], to queue: String, in world: World) -> ProduceRequest {
+    static func produceRequest(_ value: String, headers: [(String, String)], to queue: String, in simulator: Simulator)
+        -> ProduceRequest
+    {
         var builder = RecordBatchBuilder()
         builder.append(
-            timestamp: VirtualClock(world: world, life: ProcessLifetime("producer")).wallClock, key: nil,
+            timestamp: VirtualClock(simulator: simulator, lifetime: ProcessLifetime("producer")).wallClock, key: nil,
             value: ByteSlice(value.utf8), headers: headers.map { RecordHeader(key: $0, value: ByteSlice($1.utf8)) })
-        return DelayWorld.request(builder.finishPlain(), to: "queue.\(queue)")
+        return DelayScenario.request(builder.finishPlain(), to: "queue.\(queue)")
     }
 
     /// Sends each record until it has been acknowledged twice, without idempotence. Half of the records are delayed.
     func produceDuplicates(to queue: String) {
         guard isSending else { return }
         let name = ledger.send(from: "dedup", to: queue)
-        let headers = [("martlet-id", name)] + (world.chance(50) ? [("martlet-delay", "2s")] : [])
+        let headers = [("martlet-id", name)] + (simulator.chance(50) ? [("martlet-delay", "2s")] : [])
         func send(remaining: Int) {
             guard remaining > 0 else { return produceDuplicates(to: queue) }
-            let request = CombinedClients.produceRequest(name, headers: headers, to: queue, in: world)
+            let request = CombinedClients.produceRequest(name, headers: headers, to: queue, in: simulator)
             var isStored = false
-            withLeader(of: queue, then: { send(remaining: remaining - (isStored ? 1 : 0)) }) { [ledger] peer, finish in
+            withLeader(of: queue, completion: { send(remaining: remaining - (isStored ? 1 : 0)) }) {
+                [ledger] peer, finish in
                 peer.call(request, version: 9) { response in
                     isStored = response?.responses.first?.partitionResponses.first?.errorCode == ErrorCode.none
                     if isStored { ledger.confirm(name) }
@@ -111,15 +118,17 @@ final class CombinedClients {
     func produceTransactions(to queue: String, with known: ClusterClient? = nil) {
         let client = known ?? makeClient("transactions")
         later(in: client) { [self] in
-            let producer = NewerProducer(client, "combined", timeout: .seconds(10))
+            let producer = TransactionV2Producer(client, transactionalId: "combined", timeout: .seconds(10))
             func proceed(after result: Result<Void, ClientError>) {
                 guard case .success = result else { return produceTransactions(to: queue, with: client) }
                 later(in: client) { [self] in
                     let name = ledger.send(from: "transaction", to: queue)
                     producer.send(ByteSlice(name.utf8), to: TopicPartition("queue.\(queue)", 0))
-                    guard world.chance(70) else {
+                    guard simulator.chance(70) else {
                         ledger.abort(name)
-                        return later(in: client) { producer.abort(deadline: client.loop.now + .seconds(10), completion: proceed) }
+                        return later(in: client) {
+                            producer.abort(deadline: client.loop.now + .seconds(10), completion: proceed)
+                        }
                     }
                     producer.commit(deadline: client.loop.now + .seconds(10)) { [ledger] result in
                         if case .success = result { ledger.confirm(name) }
@@ -131,7 +140,8 @@ final class CombinedClients {
         }
     }
 
-    /// Fetches and accepts records as a member of the queue's share group. It comes rarely, so that records have left the disk.
+    /// Fetches and accepts records as a member of the queue's share group. It comes rarely, so that records have left
+    /// the disk.
     func consumeAsShareGroup(_ queue: String) {
         var topic = ShareFetchRequest.FetchTopic()
         topic.topicId = cluster.image?.topicIds["queue.\(queue)"] ?? .zero
@@ -144,15 +154,15 @@ final class CombinedClients {
         request.maxRecords = 100
         request.batchSize = 100
         request.topics = [topic]
-        let again = { self.world.after(self.pause * 8) { self.consumeAsShareGroup(queue) } }
-        withLeader(of: queue, then: again) { self.fetch(request, by: $0, then: $1) }
+        let again = { self.simulator.after(self.pause * 8) { self.consumeAsShareGroup(queue) } }
+        withLeader(of: queue, completion: again) { self.fetch(request, by: $0, completion: $1) }
     }
 
-    private func fetch(_ request: ShareFetchRequest, by peer: Peer, then: @escaping () -> Void) {
+    private func fetch(_ request: ShareFetchRequest, by peer: Peer, completion: @escaping () -> Void) {
         peer.call(request, version: 1) { [self] response in
             guard let data = response?.responses.first?.partitions.first, !data.acquiredRecords.isEmpty,
                 case .bytes(var rest) = data.records
-            else { return then() }
+            else { return completion() }
             while let batch = RecordBatch(rest), var reader = try? RecordReader(batch, expansionLimit: .max) {
                 while let record = try? reader.next() {
                     let isAcquired = data.acquiredRecords.contains {
@@ -171,20 +181,22 @@ final class CombinedClients {
                     $0.acknowledgeTypes = [1]
                 }
             }
-            fetch(next, by: peer, then: then)
+            fetch(next, by: peer, completion: completion)
         }
     }
 
     /// Runs `work` on a new connection to the leader of a queue, for at most five seconds.
-    private func withLeader(of queue: String, then: @escaping () -> Void, _ work: @escaping (Peer, @escaping () -> Void) -> Void) {
+    private func withLeader(
+        of queue: String, completion: @escaping () -> Void, work: @escaping (Peer, @escaping () -> Void) -> Void
+    ) {
         let peer = cluster.peer("kafka", to: cluster.leader(of: "queue.\(queue)") ?? cluster.brokers[0])
         var isOver = false
         let finish = { [self] in
             guard !exchange(&isOver, with: true) else { return }
             peer.close()
-            world.after(pause, then)
+            simulator.after(pause, action: completion)
         }
-        peer.loop.enter(after: 5 * QueueCluster.second, finish)
+        peer.loop.enter(after: 5 * QueueCluster.second, action: finish)
         peer.loop.enter(after: 0) { peer.connect { _ in isOver ? peer.close() : work(peer, finish) } }
     }
 }

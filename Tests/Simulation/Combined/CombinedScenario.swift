@@ -1,6 +1,6 @@
-// Runs AMQP, share groups, delays, deduplication, transactions and tiered storage together, on three brokers with one to four event
-// loops and little request memory. Every fault strikes once, in an order that the seed chooses. `MessageLedger` has the safety rules;
-// in addition, every sender must make progress again after each fault.
+// Runs AMQP, share groups, delays, deduplication, transactions and tiered storage together, on three brokers with one
+// to four event loops and little request memory. Every fault strikes once, in an order that the seed chooses.
+// `MessageLedger` has the safety rules; in addition, every sender must make progress again after each fault.
 
 import Environment
 
@@ -19,8 +19,8 @@ package final class CombinedScenario {
     /// With page-cache durability, a total power loss may take earlier messages.
     private let isSynced: Bool
 
-    private var world: World { cluster.world }
-    private var anyBroker: Machine { cluster.brokers[world.number(in: 0...2)] }
+    private var simulator: Simulator { cluster.simulator }
+    private var anyBroker: Machine { cluster.brokers[simulator.number(in: 0...2)] }
 
     private init(seed: UInt64) {
         isSynced = seed.isMultiple(of: 2)
@@ -32,18 +32,22 @@ package final class CombinedScenario {
         ]
         if !isSynced { settings["log.durability"] = "page-cache" }
         cluster = QueueCluster(seed: seed, amqpSettings: settings)
-        bucket = VirtualBucket(cluster.world)
-        ledger = MessageLedger(cluster.world)
-        clients = CombinedClients(cluster, ledger)
+        bucket = VirtualBucket(cluster.simulator)
+        ledger = MessageLedger(cluster.simulator)
+        clients = CombinedClients(cluster, ledger: ledger)
         for broker in cluster.brokers {
             broker.bucket = bucket
-            broker.loopCount = world.number(in: 1...4)
+            broker.loopCount = simulator.number(in: 1...4)
         }
     }
 
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
         let scenario = CombinedScenario(seed: seed)
-        if scenario.createQueues() { scenario.run() } else { scenario.ledger.violate("the cluster has no queues") }
+        if scenario.createQueues() {
+            scenario.run()
+        } else {
+            scenario.ledger.recordViolation("the cluster has no queues")
+        }
         return scenario.cluster.outcome(scenario.ledger.violations)
     }
 
@@ -56,7 +60,9 @@ package final class CombinedScenario {
             ("tiered", ["remote.storage.enable": "true", "local.retention.ms": "1"]), ("bulk0", [:]), ("bulk1", [:]),
         ]
         for (name, extra) in extras {
-            guard cluster.create("queue.\(name)", queue.merging(extra) { $1 }, replicas: name == "solo" ? 1 : 3) else {
+            guard
+                cluster.create("queue.\(name)", settings: queue.merging(extra) { $1 }, replicas: name == "solo" ? 1 : 3)
+            else {
                 return false
             }
         }
@@ -72,34 +78,36 @@ package final class CombinedScenario {
         clients.publish(to: "orders", exchange: "later")
         clients.produceDuplicates(to: "orders")
         clients.produceTransactions(to: "payments")
-        world.pass(seconds: 5)
+        simulator.pass(seconds: 5)
         // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power.
         for topic in isSynced ? [] : ["__transaction_state", "queue.payments"]
-        where !cluster.configure(topic, "durability", "fsync") {
-            ledger.violate("\(topic) cannot be configured")
+        where !cluster.configure(topic, key: "durability", value: "fsync") {
+            ledger.recordViolation("\(topic) cannot be configured")
         }
-        world.pass(seconds: 3)
+        simulator.pass(seconds: 3)
         var faults = Fault.allCases
         while !faults.isEmpty, ledger.violations.isEmpty {
-            let fault = faults.remove(at: world.number(in: 0...faults.count - 1))
-            world.addTrace("FAULT \(fault)")
+            let fault = faults.remove(at: simulator.number(in: 0...faults.count - 1))
+            simulator.addTrace("FAULT \(fault)")
             inject(fault)
             expectProgress(after: fault)
-            for broker in cluster.brokers { broker.disk.faults.mend() }
+            for broker in cluster.brokers { broker.disk.faults.repair() }
         }
         clients.isSending = false
         guard ledger.violations.isEmpty else { return }
-        if !world.repeated({ ledger.missing.isEmpty }) {
-            ledger.violate("confirmed, but never delivered: \(ledger.missing.prefix(5))")
+        if !simulator.eventually({ ledger.missing.isEmpty }) {
+            ledger.recordViolation("confirmed, but never delivered: \(ledger.missing.prefix(5))")
         }
-        if !bucket.written.contains(where: { $0.hasSuffix(".log") }) { ledger.violate("nothing was uploaded") }
+        if !bucket.written.contains(where: { $0.hasSuffix(".log") }) { ledger.recordViolation("nothing was uploaded") }
     }
 
     private func expectProgress(after fault: Fault) {
-        guard cluster.recover() else { return ledger.violate("the cluster does not recover from \(fault)") }
-        let start = world.now
+        guard cluster.recover() else { return ledger.recordViolation("the cluster does not recover from \(fault)") }
+        let start = simulator.now
         let stuck = { self.ledger.lastConfirms.filter { $0.value <= start }.keys.sorted() }
-        if !world.repeated({ stuck().isEmpty }) { ledger.violate("no confirms after \(fault) for \(stuck())") }
+        if !simulator.eventually({ stuck().isEmpty }) {
+            ledger.recordViolation("no confirms after \(fault) for \(stuck())")
+        }
     }
 
     // MARK: Faults
@@ -115,17 +123,17 @@ package final class CombinedScenario {
         case .fullDisks: drainFullDisks()
         case .memoryPressure: publishAcrossBrokers()
         case .cleanStop:
-            let machine = cluster.machines[world.number(in: 0...3)]
+            let machine = cluster.machines[simulator.number(in: 0...3)]
             machine.stop()
-            world.pass(seconds: 2)
+            simulator.pass(seconds: 2)
             machine.start()
         case .stall: cluster.stall(anyBroker)
         case .partition:
             cluster.separate(anyBroker, from: cluster.machines, for: 7 * QueueCluster.second)
-            world.pass(seconds: 7)
+            simulator.pass(seconds: 7)
         case .bucketOutage:
             bucket.outage = .unreachable
-            world.pass(seconds: 4)
+            simulator.pass(seconds: 4)
             bucket.outage = nil
         }
     }
@@ -135,7 +143,7 @@ package final class CombinedScenario {
         let publisher = AmqpScript(at: anyBroker)
         publisher.publish("backlog", count: 20, to: "bulk0", padding: 100_000)
         cluster.fillDisks()
-        drain("bulk0", count: publisher.confirmed.count, "a full disk stalls consumers")
+        drain("bulk0", count: publisher.confirmed.count, problem: "a full disk stalls consumers")
     }
 
     /// The publishers at each of two brokers fill its request memory with messages for the other one.
@@ -146,17 +154,17 @@ package final class CombinedScenario {
         for (index, publisher) in publishers.enumerated() {
             publisher.publish("burst\(index)-", count: 2, to: "bulk\(index % 2)", padding: 100_000, seconds: 0)
         }
-        _ = world.run(seconds: 25) { !publishers.contains(where: \.isAwaitingConfirms) }
+        _ = simulator.run(seconds: 25) { !publishers.contains(where: \.isAwaitingConfirms) }
         guard publishers.allSatisfy({ $0.confirmed.count == 2 }) else {
-            return ledger.violate("publishers deadlock healthy brokers")
+            return ledger.recordViolation("publishers deadlock healthy brokers")
         }
-        for side in 0...1 { drain("bulk\(side)", count: 12, "a burst is not delivered") }
+        for side in 0...1 { drain("bulk\(side)", count: 12, problem: "a burst is not delivered") }
     }
 
-    private func drain(_ queue: String, count: Int, _ problem: String) {
+    private func drain(_ queue: String, count: Int, problem: String) {
         let consumer = AmqpScript(at: anyBroker).consume(queue)
-        if !consumer.awaitDeliveries(count) { ledger.violate(problem) }
-        world.pass(seconds: 1)
+        if !consumer.awaitDeliveries(count) { ledger.recordViolation(problem) }
+        simulator.pass(seconds: 1)
         consumer.disconnect()
     }
 }

@@ -2,13 +2,13 @@
 //
 // 1. A confirmed message is delivered.
 // 2. A message of an aborted transaction is never delivered.
-// 3. A message reaches an AMQP consumer without the redelivered flag at most once. This also finds duplicates from retries, from delay
-//    logs and from failed deduplication.
+// 3. A message reaches an AMQP consumer without the redelivered flag at most once. This also finds duplicates from
+//    retries, from delay logs and from failed deduplication.
 //
 // A fault that is allowed to lose data excuses the messages that were sent before it, and no later one.
 
 final class MessageLedger {
-    private let world: World
+    private let simulator: Simulator
     private(set) var violations: [String] = []
     private var queues: [String: String] = [:]
     private var undelivered: Set<String> = []
@@ -19,12 +19,12 @@ final class MessageLedger {
     /// When each sender last got a confirm.
     private(set) var lastConfirms: [String: Int64] = [:]
 
-    init(_ world: World) { self.world = world }
+    init(_ simulator: Simulator) { self.simulator = simulator }
 
     var missing: [String] { undelivered.subtracting(excused).sorted() }
 
-    func violate(_ text: String) {
-        world.addTrace("VIOLATION \(text)")
+    func recordViolation(_ text: String) {
+        simulator.addTrace("VIOLATION \(text)")
         if violations.count < 3 { violations.append(text) }
     }
 
@@ -37,20 +37,22 @@ final class MessageLedger {
     }
 
     func confirm(_ name: String) {
-        world.addTrace("confirmed \(name)")
-        lastConfirms[String(name.prefix { $0 != "/" })]? = world.now
+        simulator.addTrace("confirmed \(name)")
+        lastConfirms[String(name.prefix { $0 != "/" })]? = simulator.now
         if !delivered.contains(name) { undelivered.insert(name) }
     }
 
     func abort(_ name: String) { aborted.insert(name) }
 
     func deliver(_ name: String, isNew: Bool) {
-        world.addTrace("delivered \(name)")
+        simulator.addTrace("delivered \(name)")
         delivered.insert(name)
         undelivered.remove(name)
         guard !excused.contains(name) else { return }
-        if aborted.contains(name) { violate("\(name) is delivered, although its transaction was aborted") }
-        if isNew, !deliveredAsNew.insert(name).inserted { violate("\(name) is delivered twice without the redelivered flag") }
+        if aborted.contains(name) { recordViolation("\(name) is delivered, although its transaction was aborted") }
+        if isNew, !deliveredAsNew.insert(name).inserted {
+            recordViolation("\(name) is delivered twice without the redelivered flag")
+        }
     }
 
     func excuseMessages(in affected: [String]) { excused.formUnion(queues.filter { affected.contains($0.value) }.keys) }

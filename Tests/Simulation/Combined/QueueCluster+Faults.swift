@@ -15,7 +15,8 @@ extension QueueCluster {
             "martlet.amqp.guest.remote": "true", "share.coordinator.state.topic.num.partitions": "1",
             "martlet.delay.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
             "offsets.topic.num.partitions": "1",
-            "log.retention.check.interval.ms": "5000", "log.cleaner.backoff.ms": "5000", "broker.session.timeout.ms": "4000",
+            "log.retention.check.interval.ms": "5000", "log.cleaner.backoff.ms": "5000",
+            "broker.session.timeout.ms": "4000",
             "broker.heartbeat.interval.ms": "1000", "replica.lag.time.max.ms": "5000",
         ]
         self.init(seed: seed) { node in
@@ -24,48 +25,50 @@ extension QueueCluster {
     }
 
     func isReady(_ machine: Machine) -> Bool {
-        guard !machine.isOver else { return false }
+        guard !machine.hasExited else { return false }
         let result = Mutex<Bool?>(nil)
         machine.broker?.checkReadiness { problem in result.withLock { $0 = problem == nil } }
-        _ = world.run(seconds: 1) { result.withLock { $0 != nil } }
+        _ = simulator.run(seconds: 1) { result.withLock { $0 != nil } }
         return result.withLock { $0 ?? false }
     }
 
     /// Returns whether all nodes are ready and all replicas in sync within two minutes.
-    func recover() -> Bool { world.repeated { machines.allSatisfy(\.hasStarted) && isInSync && machines.allSatisfy(isReady) } }
+    func recover() -> Bool {
+        simulator.eventually { machines.allSatisfy(\.hasStarted) && isInSync && machines.allSatisfy(isReady) }
+    }
 
     /// `whileDown` may change the disks.
     func cutAllPower(whileDown: () -> Void = {}) {
         for machine in machines { machine.kill(power: true) }
         whileDown()
-        world.pass(seconds: 1)
+        simulator.pass(seconds: 1)
         for machine in machines { machine.start() }
     }
 
     func replaceDisk(of machine: Machine) {
         machine.kill(power: true)
         machine.disk.erase()
-        world.pass(seconds: 5)
+        simulator.pass(seconds: 5)
         machine.start()
     }
 
     /// Stops a process for longer than its session. `whileFenced` runs before it continues.
     func stall(_ machine: Machine, whileFenced: () -> Void = {}) {
-        world.addTrace("STALL \(machine.name)")
-        machine.life.stalledUntil = world.now + 9 * QueueCluster.second
-        world.pass(seconds: 6)
+        simulator.addTrace("STALL \(machine.name)")
+        machine.lifetime.stalledUntil = simulator.now + 9 * QueueCluster.second
+        simulator.pass(seconds: 6)
         whileFenced()
-        world.pass(seconds: 4)
+        simulator.pass(seconds: 4)
     }
 
     /// Shrinks the brokers' disks until a part of the reserve, a twentieth of the disk, is in use.
     func fillDisks() {
-        world.addTrace("FILL disks")
+        simulator.addTrace("FILL disks")
         for broker in brokers {
             let capacity = broker.disk.used("/data") * 100 / 96
             broker.disk.faults.change(below: "/data") { $0.capacity = capacity }
         }
-        world.pass(seconds: 2)
+        simulator.pass(seconds: 2)
     }
 
     /// Moves the leadership of a topic without stopping a broker.
@@ -77,9 +80,9 @@ extension QueueCluster {
         var election = ElectLeadersRequest.TopicPartitions()
         election.topic = topic
         election.partitions = [0]
-        _ = ask(AlterPartitionReassignmentsRequest { $0.topics = [reassignment] }, version: 0, at: machine)
-        _ = ask(ElectLeadersRequest { $0.topicPartitions = [election] }, version: 2, at: machine)
-        world.pass(seconds: 1)
+        _ = sendRequest(AlterPartitionReassignmentsRequest { $0.topics = [reassignment] }, version: 0, at: machine)
+        _ = sendRequest(ElectLeadersRequest { $0.topicPartitions = [election] }, version: 2, at: machine)
+        simulator.pass(seconds: 1)
         return leader(of: topic) === machine
     }
 }

@@ -1,6 +1,5 @@
-// Groups in a world of their own: committers raise their groups' offsets step by step, and ask for them in between. The
-// broker is stopped and killed now and then; what was acknowledged must be there afterwards, and nothing that nobody
-// sent (I14). Then the faults stop, and everything must come to an end.
+// Simulates clients that commit increasing offsets and fetch them back while the broker is stopped and killed.
+// Acknowledged commits must survive, and no unsent offset may appear (I14). After the faults, all clients must finish.
 
 import Basics
 import Broker
@@ -10,7 +9,7 @@ import WireProtocol
 
 /// Commits 1, 2, 3 and so on for one group.
 final class SimulatedCommitter {
-    private let world: World
+    private let simulator: Simulator
     private let peer: Peer
     let group: String
     private let total: Int64
@@ -19,25 +18,25 @@ final class SimulatedCommitter {
     private var sent: Int64 = 0
     private(set) var violations: [String] = []
 
-    init(_ group: String, _ world: World, _ internet: VirtualInternet, total: Int) {
-        self.world = world
+    init(_ group: String, simulator: Simulator, internet: VirtualInternet, total: Int) {
+        self.simulator = simulator
         self.group = group
         self.total = Int64(total)
-        peer = Peer("committer \(group)", world, internet)
+        peer = Peer("committer \(group)", simulator: simulator, internet: internet)
     }
 
     var isDone: Bool { acknowledged >= total }
 
-    func start() { peer.loop.enter(after: world.delay(upTo: 1000)) { self.connect() } }
+    func start() { peer.loop.enter(after: simulator.delay(upTo: 1000)) { self.connect() } }
 
-    private func again() {
-        peer.loop.enter(after: 20_000_000 + world.delay(upTo: 20_000)) { self.connect() }
+    private func retry() {
+        peer.loop.enter(after: 20_000_000 + simulator.delay(upTo: 20_000)) { self.connect() }
     }
 
     private func connect() {
         guard !peer.isConnected else { return findCoordinator() }
         peer.connect { isThere in
-            if isThere { self.createTopic() } else { self.again() }
+            if isThere { self.createTopic() } else { self.retry() }
         }
     }
 
@@ -52,18 +51,18 @@ final class SimulatedCommitter {
             ]
         }
         peer.call(request, version: 7) { response in
-            if response == nil { self.again() } else { self.findCoordinator() }
+            if response == nil { self.retry() } else { self.findCoordinator() }
         }
     }
 
     private func findCoordinator() {
         peer.call(FindCoordinatorRequest { $0.coordinatorKeys = [self.group] }, version: 6) { response in
-            guard response?.coordinators.first?.errorCode == ErrorCode.none else { return self.again() }
+            guard response?.coordinators.first?.errorCode == ErrorCode.none else { return self.retry() }
             self.next()
         }
     }
 
-    private func next() { if world.chance(30) { fetch() } else { commit() } }
+    private func next() { if simulator.chance(30) { fetch() } else { commit() } }
 
     private func commit() {
         let offset = acknowledged + 1
@@ -82,16 +81,16 @@ final class SimulatedCommitter {
         peer.call(request, version: 9) { response in
             let code = response?.topics.first?.partitions.first?.errorCode
             guard code == ErrorCode.none else {
-                if let code { self.world.addTrace("\(self.group) commit refused \(code)") }
-                return self.again()
+                if let code { self.simulator.addTrace("\(self.group) commit refused \(code)") }
+                return self.retry()
             }
             self.acknowledged = offset
-            self.world.addTrace("\(self.group) committed \(offset)")
-            self.peer.loop.enter(after: self.world.delay(upTo: 5000)) { self.next() }
+            self.simulator.addTrace("\(self.group) committed \(offset)")
+            self.peer.loop.enter(after: self.simulator.delay(upTo: 5000)) { self.next() }
         }
     }
 
-    /// Asks what is committed. Until it is done, further commits come behind.
+    /// Fetches the committed offset and checks it against the acknowledged and sent ones.
     private func fetch() {
         let request = OffsetFetchRequest {
             $0.groups = [
@@ -109,40 +108,41 @@ final class SimulatedCommitter {
         peer.call(request, version: 9) { response in
             guard let found = response?.groups.first, found.errorCode == .none,
                 let partition = found.topics.first?.partitions.first
-            else { return self.again() }
-            self.world.addTrace("\(self.group) finds \(partition.committedOffset)")
+            else { return self.retry() }
+            self.simulator.addTrace("\(self.group) finds \(partition.committedOffset)")
             let known = self.acknowledged == 0 ? -1 : self.acknowledged
             if partition.committedOffset < known || partition.committedOffset > max(self.sent, known) {
                 self.violations.append(
                     "\(self.group) finds \(partition.committedOffset), acknowledged \(known), sent \(self.sent)")
             }
-            self.peer.loop.enter(after: self.world.delay(upTo: 5000)) { self.next() }
+            self.peer.loop.enter(after: self.simulator.delay(upTo: 5000)) { self.next() }
         }
     }
 }
 
-/// Runs one world of this kind.
+/// Runs the scenario with one seed.
 package enum CommitOffsets {
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        internet.breakChance = world.chance(30) ? 1 : 0
+        let simulator = Simulator(seed: seed)
+        let internet = VirtualInternet(simulator)
+        internet.breakChance = simulator.chance(30) ? 1 : 0
         let settings = [
-            (key: "offsets.topic.num.partitions", value: String(world.number(in: 1...4))),
-            (key: "offsets.topic.compression.codec", value: String(world.number(in: 0...4))),
+            (key: "offsets.topic.num.partitions", value: String(simulator.number(in: 1...4))),
+            (key: "offsets.topic.compression.codec", value: String(simulator.number(in: 0...4))),
         ]
-        let machine = Machine(world, internet, settings)
-        let committers = (0..<world.number(in: 1...4)).map { number in
-            SimulatedCommitter("g\(number)", world, internet, total: world.number(in: 10...60))
+        let machine = Machine(simulator, internet: internet, settings: settings)
+        let committers = (0..<simulator.number(in: 1...4)).map { number in
+            SimulatedCommitter(
+                "g\(number)", simulator: simulator, internet: internet, total: simulator.number(in: 10...60))
         }
         var violations: [String] = []
         machine.start()
         for committer in committers { committer.start() }
-        for _ in 0..<world.number(in: 0...4) {
-            let moment = world.now + 100_000_000 + world.delay(upTo: 500_000)
-            _ = world.run(seconds: 2, until: { world.now >= moment })
-            if world.chance(40), machine.isServing { machine.stop() } else { machine.kill(power: false) }
-            _ = world.run(seconds: 1, until: { world.chance(1) })
+        for _ in 0..<simulator.number(in: 0...4) {
+            let moment = simulator.now + 100_000_000 + simulator.delay(upTo: 500_000)
+            _ = simulator.run(seconds: 2, until: { simulator.now >= moment })
+            if simulator.chance(40), machine.isServing { machine.stop() } else { machine.kill(power: false) }
+            _ = simulator.run(seconds: 1, until: { simulator.chance(1) })
             if machine.failure == nil { machine.start() }
             if let failure = machine.failure {
                 violations.append(failure)
@@ -150,12 +150,13 @@ package enum CommitOffsets {
             }
         }
         internet.breakChance = 0
-        if !world.run(seconds: 60, until: { committers.allSatisfy(\.isDone) }) {
+        if !simulator.run(seconds: 60, until: { committers.allSatisfy(\.isDone) }) {
             violations.append("the committers do not come to an end")
         }
         violations += committers.flatMap(\.violations)
         return ProduceAndFetch.SimulationOutcome(
-            violations: violations, trace: world.trace, traceHash: world.traceHash, events: world.eventCount,
-            simulatedSeconds: Double(world.now) / 1e9)
+            violations: violations, trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount,
+            simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }

@@ -1,6 +1,6 @@
-// A broker whose wall clock is decades ahead for some seconds, while it runs, right after it has read its groups, and when it
-// starts, once and twice: what was committed stays, though it seems to be older than any retention, and so does what is known of an
-// idle producer.
+// Sets a broker's wall clock decades ahead for a few seconds: while it runs, right after it loads its groups, and
+// across one and two restarts. Committed offsets and idle producer state must survive, although they appear older than
+// any retention.
 
 import Basics
 import Broker
@@ -12,64 +12,65 @@ package final class GroupClock {
     /// Forty years.
     private static let jump: Int64 = 40 * 365 * 86_400_000
 
-    private let world = World(seed: 5)
+    private let simulator = Simulator(seed: 5)
     private let internet: VirtualInternet
     private let machine: Machine
     private var peer: Peer
 
     private init() {
-        internet = VirtualInternet(world)
+        internet = VirtualInternet(simulator)
         machine = Machine(
-            world, internet,
-            [
+            simulator, internet: internet,
+            settings: [
                 ("offsets.retention.check.interval.ms", "500"), ("offsets.topic.num.partitions", "1"),
                 ("producer.id.expiration.check.interval.ms", "500"),
             ])
-        peer = Peer("peer", world, internet)
+        peer = Peer("peer", simulator: simulator, internet: internet)
     }
 
     /// What is committed at the end of each step: 7 each time, if nothing is lost.
     package static func committed() -> [String: Int64?] {
-        let one = GroupClock()
+        let scenario = GroupClock()
         var found: [String: Int64?] = [:]
-        one.start()
-        one.prepare()
-        found["at first"] = one.offset()
-        one.machine.wallClockJump = jump
-        one.pass(seconds: 6)
-        found["while the clock is wrong"] = one.offset()
-        one.machine.wallClockJump = 0
-        one.pass(seconds: 2)
-        found["when it is right again"] = one.offset()
-        one.machine.kill(power: false)
-        one.start()
-        found["after a restart"] = one.offset()
-        one.machine.wallClockJump = jump
-        one.pass(seconds: 6)
-        found["while it is wrong right after a load"] = one.offset()
-        one.machine.kill(power: false)
-        one.start()
-        one.pass(seconds: 6)
-        found["after a start with a wrong clock"] = one.offset()
-        one.machine.kill(power: false)
-        one.start()
-        one.pass(seconds: 6)
-        found["after another start with a wrong clock"] = one.offset()
-        one.machine.wallClockJump = 0
-        one.pass(seconds: 2)
-        found["at last"] = one.offset()
+        scenario.start()
+        scenario.prepare()
+        found["at first"] = scenario.offset()
+        scenario.machine.wallClockJump = jump
+        scenario.pass(seconds: 6)
+        found["while the clock is wrong"] = scenario.offset()
+        scenario.machine.wallClockJump = 0
+        scenario.pass(seconds: 2)
+        found["when it is right again"] = scenario.offset()
+        scenario.machine.kill(power: false)
+        scenario.start()
+        found["after a restart"] = scenario.offset()
+        scenario.machine.wallClockJump = jump
+        scenario.pass(seconds: 6)
+        found["while it is wrong right after a load"] = scenario.offset()
+        scenario.machine.kill(power: false)
+        scenario.start()
+        scenario.pass(seconds: 6)
+        found["after a start with a wrong clock"] = scenario.offset()
+        scenario.machine.kill(power: false)
+        scenario.start()
+        scenario.pass(seconds: 6)
+        found["after another start with a wrong clock"] = scenario.offset()
+        scenario.machine.wallClockJump = 0
+        scenario.pass(seconds: 2)
+        found["at last"] = scenario.offset()
         return found
     }
 
-    /// The offsets that a producer is told which sends the same batch again and again. Who has forgotten it appends it anew.
+    /// Returns the offsets acknowledged for the same batch before and after the jump. They differ if the broker expired
+    /// the producer.
     package static func repeated() -> [Int64?] {
-        let one = GroupClock()
-        one.start()
-        one.prepare()
-        var found = [one.produce()]
-        one.machine.wallClockJump = jump
-        one.pass(seconds: 2)
-        found.append(one.produce())
+        let scenario = GroupClock()
+        scenario.start()
+        scenario.prepare()
+        var found = [scenario.produce()]
+        scenario.machine.wallClockJump = jump
+        scenario.pass(seconds: 2)
+        found.append(scenario.produce())
         return found
     }
 
@@ -78,7 +79,7 @@ package final class GroupClock {
         builder.producerId = 5
         builder.producerEpoch = 0
         builder.baseSequence = 0
-        builder.append(timestamp: VirtualClock(world: world).wallClock, key: nil, value: ByteSlice([1]))
+        builder.append(timestamp: VirtualClock(simulator: simulator).wallClock, key: nil, value: ByteSlice([1]))
         guard let batch = try? builder.finish() else { return nil }
         let request = ProduceRequest {
             $0.acks = -1
@@ -90,27 +91,30 @@ package final class GroupClock {
                 }
             ]
         }
-        return ask(request, version: 9)?.responses.first?.partitionResponses.first?.baseOffset
+        return sendRequest(request, version: 9)?.responses.first?.partitionResponses.first?.baseOffset
     }
 
-    private func pass(seconds: Int64) { _ = world.run(seconds: seconds, until: { false }) }
+    private func pass(seconds: Int64) { _ = simulator.run(seconds: seconds, until: { false }) }
 
     private func start() {
         machine.start()
-        _ = world.run(seconds: 30, until: { self.machine.isServing })
-        peer = Peer("peer", world, internet)
+        _ = simulator.run(seconds: 30, until: { self.machine.isServing })
+        peer = Peer("peer", simulator: simulator, internet: internet)
         var isDone = false
         peer.loop.enter(after: 0) { self.peer.connect { _ in isDone = true } }
-        _ = world.run(seconds: 10, until: { isDone })
+        _ = simulator.run(seconds: 10, until: { isDone })
     }
 
-    private func ask<Request: RequestMessage>(_ request: Request, version: Int16) -> Request.Response? {
+    private func sendRequest<Request: RequestMessage>(_ request: Request, version: Int16) -> Request.Response? {
         var response: Request.Response?
         var isDone = false
         peer.loop.enter(after: 0) {
-            self.peer.call(request, version: version) { answer in (response, isDone) = (answer, true) }
+            self.peer.call(request, version: version) { answer in
+                response = answer
+                isDone = true
+            }
         }
-        _ = world.run(seconds: 30, until: { isDone })
+        _ = simulator.run(seconds: 30, until: { isDone })
         return response
     }
 
@@ -120,8 +124,8 @@ package final class GroupClock {
             $0.numPartitions = 1
             $0.replicationFactor = 1
         }
-        _ = ask(CreateTopicsRequest { $0.topics = [topic] }, version: 7)
-        _ = ask(FindCoordinatorRequest { $0.coordinatorKeys = ["g"] }, version: 4)
+        _ = sendRequest(CreateTopicsRequest { $0.topics = [topic] }, version: 7)
+        _ = sendRequest(FindCoordinatorRequest { $0.coordinatorKeys = ["g"] }, version: 4)
         let commit = OffsetCommitRequest {
             $0.groupId = "g"
             $0.topics = [
@@ -132,9 +136,9 @@ package final class GroupClock {
             ]
         }
         for _ in 0..<100 {
-            let code = ask(commit, version: 8)?.topics.first?.partitions.first?.errorCode
+            let code = sendRequest(commit, version: 8)?.topics.first?.partitions.first?.errorCode
             if code == ErrorCode.none { return }
-            _ = world.run(seconds: 1, until: { false })
+            _ = simulator.run(seconds: 1, until: { false })
         }
     }
 
@@ -149,9 +153,11 @@ package final class GroupClock {
             ]
         }
         for _ in 0..<100 {
-            let response = ask(request, version: 7)
-            if let response, response.errorCode == .none { return response.topics.first?.partitions.first?.committedOffset }
-            _ = world.run(seconds: 1, until: { false })
+            let response = sendRequest(request, version: 7)
+            if let response, response.errorCode == .none {
+                return response.topics.first?.partitions.first?.committedOffset
+            }
+            _ = simulator.run(seconds: 1, until: { false })
         }
         return nil
     }

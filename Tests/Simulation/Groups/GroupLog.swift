@@ -1,8 +1,8 @@
-// The log of `__consumer_offsets` as the disk sees it: every write is read at once, so that the oracle knows what
-// stands there before any client is told of it; and what of it is durable.
+// Decodes every disk write to `__consumer_offsets`, so that the oracle knows the log's content, and which part is
+// durable, before any client does.
 //
-// While a broker starts, writes are not looked at: recovery may cut and swap files. When it serves, everything is read
-// anew from the files, and held against what was known before.
+// Writes are ignored during startup, when recovery may truncate and swap files. Once the broker serves, the files are
+// reread and compared with the earlier state.
 
 import Basics
 import Bytes
@@ -10,17 +10,17 @@ import Groups
 import Records
 import WireProtocol
 
-/// Whom the log tells what it says.
+/// Observes the records written to the log.
 protocol GroupLogReader: AnyObject {
     /// A record of a group was written; `view` is the group before.
-    func writing(_ record: GroupRecord, _ group: String, _ view: GroupView)
+    func writing(_ record: GroupRecord, group: String, view: GroupView)
     /// A batch was written.
     func wrote(_ groups: Set<String>)
 }
 
 /// Reads the log while it is written.
 final class GroupLog: DiskObserver {
-    struct Place: Hashable {
+    struct GroupPartition: Hashable {
         var group: String
         var partition: Int32
     }
@@ -29,11 +29,11 @@ final class GroupLog: DiskObserver {
     private(set) var views: [String: GroupView] = [:]
     /// The highest generation or epoch that was ever written of a member.
     private(set) var epochs: [String: Int32] = [:]
-    /// Commits that are durable, and behind them those that may be lost with the power.
-    private var durable: [Place: Int64] = [:]
-    private var unsynced: [(path: String, place: Place, offset: Int64?)] = []
-    /// What must be committed at least when a broker serves again.
-    private var lowest: [Place: Int64] = [:]
+    /// Synced commits. Those in `unsynced` may be lost with the power.
+    private var durable: [GroupPartition: Int64] = [:]
+    private var unsynced: [(path: String, place: GroupPartition, offset: Int64?)] = []
+    /// The lowest committed offsets allowed after a restart.
+    private var lowest: [GroupPartition: Int64] = [:]
     weak var reader: (any GroupLogReader)?
     var isWatching = false
 
@@ -49,11 +49,11 @@ final class GroupLog: DiskObserver {
         for record in GroupLog.records(in: bytes) {
             guard let group = GroupView.groupId(of: record) else { continue }
             if case .offset(let key, let value) = record {
-                unsynced.append((path, Place(group: group, partition: key.partition), value?.offset))
+                unsynced.append((path, GroupPartition(group: group, partition: key.partition), value?.offset))
             }
             guard isWatching else { continue }
             touched.insert(group)
-            reader?.writing(record, group, self[group])
+            reader?.writing(record, group: group, view: self[group])
             apply(record, to: group)
         }
         if isWatching { reader?.wrote(touched) }
@@ -70,13 +70,13 @@ final class GroupLog: DiskObserver {
             view.offsets[key.partition] = value?.offset
             view.metadata[key.partition] = value?.metadata
         } else {
-            view.take(record)
+            view.apply(record)
         }
         views[group] = view
         for id in view.memberIds { epochs[id] = max(epochs[id] ?? -1, view.epoch(of: id) ?? -1) }
     }
 
-    /// The records of whole and sound batches.
+    /// The records of complete batches with valid checksums.
     private static func records(in bytes: [UInt8]) -> [GroupRecord] {
         var found: [GroupRecord] = []
         for batch in RecordBatchSequence(ByteSlice(bytes)) {
@@ -95,17 +95,19 @@ final class GroupLog: DiskObserver {
 
     // MARK: Durability
 
-    /// The offset that is committed for good, as far as the disk has been told; nil if there is none.
-    func durableOffset(_ group: String, _ partition: Int32) -> Int64? {
-        durable[Place(group: group, partition: partition)]
+    /// The last synced commit, if any.
+    func durableOffset(_ group: String, partition: Int32) -> Int64? {
+        durable[GroupPartition(group: group, partition: partition)]
     }
 
-    /// The broker is dead. With the power goes what was written since the last sync, or a part of it.
+    /// Records a broker exit. A power loss may drop any writes since the last sync.
     func died(lostPower: Bool) {
         isWatching = false
         lowest = [:]
         for (group, view) in views {
-            for (partition, offset) in view.offsets { lowest[Place(group: group, partition: partition)] = offset }
+            for (partition, offset) in view.offsets {
+                lowest[GroupPartition(group: group, partition: partition)] = offset
+            }
         }
         guard lostPower else { return }
         for entry in unsynced {
@@ -115,7 +117,7 @@ final class GroupLog: DiskObserver {
         unsynced = []
     }
 
-    /// A broker serves: reads everything anew. Answers which committed offsets have gone back meanwhile.
+    /// Rereads the log after a restart, and describes any committed offsets that regressed.
     func reload(_ disk: VirtualDisk, lostPower: Bool) -> [String] {
         views = [:]
         for path in disk.files(in: "/data") where GroupLog.isLog(path) {
@@ -136,7 +138,7 @@ final class GroupLog: DiskObserver {
         let fresh = Set(unsynced.map(\.place))
         for (group, view) in views {
             for (partition, offset) in view.offsets {
-                let place = Place(group: group, partition: partition)
+                let place = GroupPartition(group: group, partition: partition)
                 if !fresh.contains(place) { durable[place] = offset }
             }
         }

@@ -1,5 +1,5 @@
-// A process that reads as a member of a group: our real client, on a virtual loop of its own. It takes a while for each
-// batch; it can stand still, fall silent, crash, leave, and give up for good when the broker says that it must.
+// A consumer group member process: Martlet's client on its own virtual loop. It takes time to process each batch, and
+// can pause, be partitioned, crash, leave, or exit on a fatal error.
 
 import Basics
 import Broker
@@ -10,7 +10,6 @@ import Environment
 import Records
 import WireProtocol
 
-/// What a member is started with.
 struct MemberSettings {
     var group: String
     var name: String
@@ -18,17 +17,18 @@ struct MemberSettings {
     var assignors: [ClassicAssignor]
     var instanceId: String?
     /// Microseconds that a batch may take.
-    var slowness: Int
+    var maxProcessingTime: Int
 }
 
 extension Environment {
     /// A process without a disk of its own.
-    static func process(_ world: World, _ internet: VirtualInternet, _ life: ProcessLifetime) -> Environment {
-        let loop = VirtualLoop(index: 0, world: world, life: life)
+    static func process(_ simulator: Simulator, internet: VirtualInternet, lifetime: ProcessLifetime) -> Environment {
+        let loop = VirtualLoop(index: 0, simulator: simulator, lifetime: lifetime)
         return Environment(
-            clock: VirtualClock(world: world), random: VirtualRandom(world: world), loops: [loop],
-            fileSystem: VirtualDisk(world), network: VirtualNetwork(internet: internet, loops: [loop], life: life),
-            pool: VirtualPool(world: world, life: life))
+            clock: VirtualClock(simulator: simulator), random: VirtualRandom(simulator: simulator), loops: [loop],
+            fileSystem: VirtualDisk(simulator),
+            network: VirtualNetwork(internet: internet, loops: [loop], lifetime: lifetime),
+            pool: VirtualPool(simulator: simulator, lifetime: lifetime))
     }
 }
 
@@ -38,8 +38,8 @@ final class GroupMember: GroupReader {
 
     let settings: MemberSettings
     let name: String
-    let life: ProcessLifetime
-    private let world: World
+    let lifetime: ProcessLifetime
+    private let simulator: Simulator
     private let internet: VirtualInternet
     private let oracle: GroupOracle
     private let client: ClusterClient
@@ -49,29 +49,30 @@ final class GroupMember: GroupReader {
     private(set) var isOver = false
     /// The process is gone.
     private(set) var isGone = false
-    /// Whom it has been in the group, for ghosts.
+    /// The member's past identities, which `StaleMember` impersonates.
     private(set) var identities: [MemberIdentity] = []
 
     var group: String { settings.group }
     var memberId: String { consumer.identity.memberId }
     var generation: Int32 { consumer.identity.generation }
     var identity: MemberIdentity { consumer.identity }
-    var heldUpUntil: Int64 { max(life.stalledUntil, life.silentUntil) }
+    var heldUpUntil: Int64 { max(lifetime.stalledUntil, lifetime.silentUntil) }
 
-    init(_ world: World, _ internet: VirtualInternet, _ oracle: GroupOracle, _ settings: MemberSettings, number: Int) {
-        self.world = world
+    init(_ simulator: Simulator, internet: VirtualInternet, oracle: GroupOracle, settings: MemberSettings, number: Int)
+    {
+        self.simulator = simulator
         self.internet = internet
         self.oracle = oracle
         self.settings = settings
         name = "\(settings.name)/\(number)"
-        life = ProcessLifetime(name)
-        let environment = Environment.process(world, internet, life)
+        lifetime = ProcessLifetime(name)
+        let environment = Environment.process(simulator, internet: internet, lifetime: lifetime)
         var client = ClientSettings(bootstrap: [Machine.address])
         client.requestTimeout = .seconds(4)
         client.channel.clientId = settings.name
         client.channel.setupTimeout = .seconds(4)
-        self.client = ClusterClient(environment, on: environment.loops[0], client)
-        consumer = GroupConsumer(self.client, GroupMember.consumerSettings(settings))
+        self.client = ClusterClient(environment, on: environment.loops[0], settings: client)
+        consumer = GroupConsumer(self.client, settings: GroupMember.consumerSettings(settings))
     }
 
     private static func consumerSettings(_ settings: MemberSettings) -> GroupConsumerSettings {
@@ -88,18 +89,18 @@ final class GroupMember: GroupReader {
         return consumer
     }
 
-    private func inside(_ action: @escaping () -> Void) {
-        (client.loop as? VirtualLoop)?.enter(after: world.delay(upTo: 1000), action)
+    private func onLoop(_ action: @escaping () -> Void) {
+        (client.loop as? VirtualLoop)?.enter(after: simulator.delay(upTo: 1000), action: action)
     }
 
     func start() {
-        world.addTrace("\(name) starts, \(settings.groupProtocol.rawValue) \(settings.assignors.map(\.rawValue))")
+        simulator.addTrace("\(name) starts, \(settings.groupProtocol.rawValue) \(settings.assignors.map(\.rawValue))")
         oracle.add(self)
         consumer.onEvent = { [weak self] event in self?.handleEvent(event) }
-        inside { self.consumer.start() }
+        onLoop { self.consumer.start() }
     }
 
-    // MARK: What the consumer tells
+    // MARK: Consumer events
 
     private func handleEvent(_ event: GroupConsumer.Event) {
         guard !isOver else { return }
@@ -112,102 +113,108 @@ final class GroupMember: GroupReader {
                 held.insert(entry.partition.partition)
                 oracle.startReported(to: self, partition: entry.partition.partition, offset: entry.offset.rawValue)
             }
-            world.addTrace("\(name) reads \(begun.map { "\($0.partition.partition)@\($0.offset)" }) in \(generation)")
+            simulator.addTrace(
+                "\(name) reads \(begun.map { "\($0.partition.partition)@\($0.offset)" }) in \(generation)")
             if settings.groupProtocol == .consumer { oracle.epochReported(to: self, epoch: generation) }
             _ = oracle.owners(of: group)
         case .revoked(let partitions, let isLost):
             for partition in partitions { held.remove(partition.partition) }
-            world.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions.map(\.partition))")
+            simulator.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions.map(\.partition))")
         case .committed(let offsets):
             for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
                 oracle.commitAcknowledged(to: self, partition: partition.partition, offset: offset.rawValue)
             }
-        case .commitFailed(let error): world.addTrace("\(name) commit: \(error)")
+        case .commitFailed(let error): simulator.addTrace("\(name) commit: \(error)")
         case .failed(let error): failed(error)
         }
     }
 
     private func work(on records: FetchedRecords) {
         let loop = client.loop
-        let pause = world.chance(2) ? 20 * settings.slowness : settings.slowness
-        let delay = world.delay(upTo: pause)
+        let pause = simulator.chance(2) ? 20 * settings.maxProcessingTime : settings.maxProcessingTime
+        let delay = simulator.delay(upTo: pause)
         _ = loop.schedule(at: loop.now + .nanoseconds(delay)) { [self] in
             check(records)
-            oracle.process(group, records.partition.partition, records.from.rawValue..<records.next.rawValue)
+            oracle.process(
+                group, partition: records.partition.partition, offsets: records.from.rawValue..<records.next.rawValue)
             consumer.release(records)
         }
     }
 
     private func check(_ records: FetchedRecords) {
-        var walk = RecordWalk(records)
+        var walk = FetchedRecordIterator(records)
         var next = records.from
         while let record = try? walk.next() {
-            if record.offset != next { oracle.violate("\(name) was given \(record.offset) instead of \(next)") }
+            if record.offset != next { oracle.recordViolation("\(name) was given \(record.offset) instead of \(next)") }
             next = record.offset + 1
         }
-        if next != records.next { oracle.violate("\(name) was given records up to \(next) instead of \(records.next)") }
+        if next != records.next {
+            oracle.recordViolation("\(name) was given records up to \(next) instead of \(records.next)")
+        }
     }
 
-    /// Members end when another has taken their static name, or while nobody coordinates.
+    /// The only expected fatal errors are an instance ID conflict and a timeout while there is no coordinator.
     private func failed(_ error: ClientError) {
-        world.addTrace("\(name) failed: \(error)")
+        simulator.addTrace("\(name) failed: \(error)")
         switch error {
         case .timedOut, .refused(.fencedInstanceId, _), .refused(.unreleasedInstanceId, _): break
-        default: oracle.violate("\(name) failed: \(error)")
+        default: oracle.recordViolation("\(name) failed: \(error)")
         }
         end()
     }
 
-    // MARK: Ends
+    // MARK: Termination
 
     private func end() {
         held = []
         isOver = true
         oracle.remove(self)
-        inside { self.vanish() }
+        onLoop { self.closeAndExit() }
     }
 
-    private func vanish() {
+    private func closeAndExit() {
         client.close()
         die()
     }
 
     private func die() {
         isGone = true
-        life.isAlive = false
-        internet.died(life)
+        lifetime.isAlive = false
+        internet.died(lifetime)
     }
 
-    /// Ends without a word.
+    /// Exits without leaving the group.
     func crash() {
         guard !isOver else { return }
-        world.addTrace("\(name) CRASH")
-        (held, isOver) = ([], true)
+        simulator.addTrace("\(name) CRASH")
+        held = []
+        isOver = true
         oracle.remove(self)
         die()
     }
 
-    /// Leaves the group in order. From now on it reads nothing: what it was handed out is not released.
+    /// Leaves the group gracefully, without releasing records already delivered.
     func leave() {
         guard !isOver else { return }
-        world.addTrace("\(name) leaves")
-        (held, isOver) = ([], true)
-        inside {
+        simulator.addTrace("\(name) leaves")
+        held = []
+        isOver = true
+        onLoop {
             let deadline = self.client.loop.now + .seconds(5)
             self.consumer.close(deadline: deadline) {
                 self.oracle.remove(self)
-                self.inside { self.vanish() }
+                self.onLoop { self.closeAndExit() }
             }
         }
     }
 
     func stall(nanoseconds: Int64) {
-        world.addTrace("\(name) stands still for \(nanoseconds / 1_000_000) ms")
-        life.stalledUntil = max(life.stalledUntil, world.now + nanoseconds + 1)
+        simulator.addTrace("\(name) stands still for \(nanoseconds / 1_000_000) ms")
+        lifetime.stalledUntil = max(lifetime.stalledUntil, simulator.now + nanoseconds + 1)
     }
 
     func silence(nanoseconds: Int64) {
-        world.addTrace("\(name) is cut off for \(nanoseconds / 1_000_000) ms")
-        life.silentUntil = max(life.silentUntil, world.now + nanoseconds + 1)
+        simulator.addTrace("\(name) is cut off for \(nanoseconds / 1_000_000) ms")
+        lifetime.silentUntil = max(lifetime.silentUntil, simulator.now + nanoseconds + 1)
     }
 }

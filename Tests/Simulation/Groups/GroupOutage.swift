@@ -1,13 +1,13 @@
-// A world in which the followers of `__consumer_offsets` are out of reach for 5 to 20 s, again and again, while processes come and
-// go that go on where their group is: members that join, and consumers that assign themselves. Each commits all the time, and ends
-// with commits on their way, so that the next one asks for offsets that are not settled.
+// Repeatedly makes the followers of `__consumer_offsets` unreachable for 5 to 20 s while group members and manually
+// assigned consumers restart. Each commits continuously and exits with commits in flight, so its successor fetches
+// unstable offsets.
 //
-// They take answers as librdkafka does: a question for offsets is repeated when the coordinator loads, and else an error is final:
-// the process has its partitions and never reads them. What must be true:
+// Like librdkafka, the clients retry OffsetFetch only while the coordinator is loading; after any other error they
+// never read their partitions. Invariants:
 //
-// 1. While one broker coordinates, no question for offsets is refused for good.
-// 2. Nobody begins before what its group was told to be committed when it asked.
-// 3. When the ways are open, every process reads after some seconds.
+// 1. While the coordinator is unchanged, no OffsetFetch fails permanently.
+// 2. No consumer starts below a commit that was acknowledged before its OffsetFetch.
+// 3. Once the network heals, every consumer reads within seconds.
 
 import Basics
 import Broker
@@ -16,66 +16,74 @@ import ClusterImage
 import Environment
 import WireProtocol
 
-/// One world of this kind.
 package final class GroupOutage {
-    private let world: World
+    private let simulator: Simulator
     private let internet: VirtualInternet
     private let oracle: ClusterOracle
     private let machines: [Machine]
-    private let places: [OffsetReaderPlace]
+    private let slots: [OffsetReaderSlot]
     private let bootstrap = (2...4).map { SocketAddress(host: "n\($0)", port: 9092) }
 
     private init(seed: UInt64) {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        (self.world, self.internet) = (world, internet)
-        oracle = ClusterOracle(world, minInSync: 2)
-        machines = (1...4).map { Machine(world, internet, GroupOutage.settings($0), name: "n\($0)") }
-        places = (0..<world.number(in: 2...4)).map { OffsetReaderPlace("g\($0)", joins: world.chance(50)) }
+        let simulator = Simulator(seed: seed)
+        let internet = VirtualInternet(simulator)
+        self.simulator = simulator
+        self.internet = internet
+        oracle = ClusterOracle(simulator, minInSync: 2)
+        machines = (1...4).map {
+            Machine(simulator, internet: internet, settings: GroupOutage.settings($0), name: "n\($0)")
+        }
+        slots = (0..<simulator.number(in: 2...4)).map { OffsetReaderSlot("g\($0)", joins: simulator.chance(50)) }
     }
 
-    /// The controller is a node of its own, so that the brokers' registrations outlast what separates them.
+    /// The controller is a separate node, so brokers stay registered while partitioned from each other.
     private static func settings(_ id: Int) -> [(key: String, value: String)] {
         [
-            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"), ("process.roles", id == 1 ? "controller" : "broker"),
+            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"),
+            ("process.roles", id == 1 ? "controller" : "broker"),
             ("listeners", id == 1 ? "CONTROLLER://n1:9093" : "PLAINTEXT://n\(id):9092"),
             ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093"),
-            ("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "3"), ("min.insync.replicas", "2"),
+            ("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "3"),
+            ("min.insync.replicas", "2"),
             // Nobody leaves the in-sync set, so that commits wait for as long as the outage is.
-            ("replica.lag.time.max.ms", "60000"), ("replica.socket.timeout.ms", "3000"), ("replica.fetch.backoff.ms", "200"),
+            ("replica.lag.time.max.ms", "60000"), ("replica.socket.timeout.ms", "3000"),
+            ("replica.fetch.backoff.ms", "200"),
             ("group.initial.rebalance.delay.ms", "0"), ("leader.imbalance.check.interval.seconds", "3600"),
         ]
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let one = GroupOutage(seed: seed)
-        one.run()
-        let world = one.world
+        let scenario = GroupOutage(seed: seed)
+        scenario.run()
+        let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
-            violations: one.oracle.violations, trace: world.trace, traceHash: world.traceHash, events: world.eventCount,
-            simulatedSeconds: Double(world.now) / 1e9)
+            violations: scenario.oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount,
+            simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
-    // MARK: The course of a world
+    // MARK: Phases
 
     private func run() {
         for machine in machines { machine.start() }
-        guard makeTopics() else { return oracle.violate("no topic was made") }
-        for _ in 0..<world.number(in: 1...3) {
-            pass(milliseconds: world.number(in: 500...8000))
-            let duration = Int64(world.number(in: 5000...20_000)) * 1_000_000
+        guard makeTopics() else { return oracle.recordViolation("no topic was made") }
+        for _ in 0..<simulator.number(in: 1...3) {
+            pass(milliseconds: simulator.number(in: 500...8000))
+            let duration = Int64(simulator.number(in: 5000...20_000)) * 1_000_000
             separate(for: duration)
             pass(milliseconds: Int(duration / 1_000_000))
             guard oracle.violations.isEmpty else { return }
         }
-        internet.openWays()
-        for place in places { place.isSettling = true }
+        internet.heal()
+        for slot in slots { slot.isSettling = true }
         pass(milliseconds: 15_000)
-        for place in places where place.reader?.isReading != true {
-            oracle.violate("\(place.group) has its partitions and does not read them")
+        for slot in slots where slot.reader?.isReading != true {
+            oracle.recordViolation("\(slot.group) has its partitions and does not read them")
         }
-        for place in places where place.told.isEmpty { oracle.violate("\(place.group) was never told of a commit") }
+        for slot in slots where slot.acknowledged.isEmpty {
+            oracle.recordViolation("\(slot.group) was never told of a commit")
+        }
     }
 
     private var coordinator: NodeId? {
@@ -85,9 +93,9 @@ package final class GroupOutage {
         return images.count == 3 && leaders.count == 1 ? leaders.first ?? nil : nil
     }
 
-    /// Until every broker knows who coordinates.
+    /// Creates the topics and waits until all brokers agree on the coordinator.
     private func makeTopics() -> Bool {
-        let maker = ClusterClientProcess("maker", world, internet, oracle, bootstrap)
+        let maker = ClusterClientProcess("maker", simulator, internet, oracle, bootstrap)
         let topic = CreateTopicsRequest.CreatableTopic {
             $0.name = "t"
             $0.numPartitions = Int32(OffsetReader.partitions)
@@ -101,21 +109,21 @@ package final class GroupOutage {
             let request = FindCoordinatorRequest { $0.coordinatorKeys = ["g"] }
             maker.client.request(request, to: .any, deadline: maker.client.loop.now + .seconds(5)) { _ in
                 guard self.coordinator == nil else { return }
-                maker.inside(after: 500_000_000) { make() }
+                maker.onLoop(after: 500_000_000) { make() }
             }
         }
-        maker.inside { make() }
-        guard world.run(seconds: 60, until: { self.coordinator != nil }) else { return false }
+        maker.onLoop { make() }
+        guard simulator.run(seconds: 60, until: { self.coordinator != nil }) else { return false }
         let id = machines[1].broker?.image.topic(named: "t")?.id ?? .zero
-        for place in places { place.topicId = id }
+        for slot in slots { slot.topicId = id }
         pass(milliseconds: 1000)
         return true
     }
 
-    /// The coordinator's broker and the others do not hear each other; all others hear all.
+    /// Partitions the coordinator from the other brokers only.
     private func separate(for duration: Int64) {
-        guard let coordinator else { return oracle.violate("nobody coordinates") }
-        world.addTrace("CUT n\(coordinator) off from its followers for \(duration / 1_000_000) ms")
+        guard let coordinator else { return oracle.recordViolation("nobody coordinates") }
+        simulator.addTrace("CUT n\(coordinator) off from its followers for \(duration / 1_000_000) ms")
         for other in 2...4 where Int32(other) != coordinator.rawValue {
             internet.close(from: "n\(coordinator)", to: "n\(other)", for: duration)
             internet.close(from: "n\(other)", to: "n\(coordinator)", for: duration)
@@ -123,56 +131,66 @@ package final class GroupOutage {
     }
 
     private func pass(milliseconds: Int) {
-        let end = world.now + Int64(milliseconds) * 1_000_000
-        while world.now < end, oracle.violations.isEmpty {
-            let next = min(end, world.now + 50_000_000)
-            world.after(next - world.now) {}
-            guard world.run(seconds: 1, until: { self.world.now >= next }) else { return oracle.violate("too much happens") }
-            for place in places { place.maintain(world) { OffsetReader($0, $1, world, internet, oracle, bootstrap) } }
+        let end = simulator.now + Int64(milliseconds) * 1_000_000
+        while simulator.now < end, oracle.violations.isEmpty {
+            let next = min(end, simulator.now + 50_000_000)
+            simulator.after(next - simulator.now) {}
+            guard simulator.run(seconds: 1, until: { self.simulator.now >= next }) else {
+                return oracle.recordViolation("too much happens")
+            }
+            for slot in slots {
+                slot.maintain(simulator) {
+                    OffsetReader(
+                        $0, number: $1, simulator: simulator, internet: internet, oracle: oracle, bootstrap: bootstrap)
+                }
+            }
         }
     }
 }
 
-/// Where one process of a group follows the other.
-final class OffsetReaderPlace {
+/// Runs a group's consumer processes, one after another.
+final class OffsetReaderSlot {
     let group: String
     /// Whether the processes are members of their group, under one static name.
     let joins: Bool
     /// The topic's id, which new versions of the requests go by.
     var topicId = Uuid.zero
-    /// What was told to be committed, by partition.
-    var told: [Int32: Int64] = [:]
+    /// The highest acknowledged commit per partition.
+    var acknowledged: [Int32: Int64] = [:]
     /// The present process stays.
     var isSettling = false
     private(set) var reader: OffsetReader?
     private var changesAt: Int64 = 0
     private var number = 0
 
-    init(_ group: String, joins: Bool) { (self.group, self.joins) = (group, joins) }
+    init(_ group: String, joins: Bool) {
+        self.group = group
+        self.joins = joins
+    }
 
-    func maintain(_ world: World, _ make: (OffsetReaderPlace, Int) -> OffsetReader) {
-        guard changesAt <= world.now, reader == nil || !isSettling else { return }
+    func maintain(_ simulator: Simulator, make: (OffsetReaderSlot, Int) -> OffsetReader) {
+        guard changesAt <= simulator.now, reader == nil || !isSettling else { return }
         if let reader {
             reader.end()
             self.reader = nil
             // What it has sent has arrived by then.
-            changesAt = world.now + 300_000_000 + world.delay(upTo: 500_000)
+            changesAt = simulator.now + 300_000_000 + simulator.delay(upTo: 500_000)
         } else {
             number += 1
             reader = make(self, number)
-            changesAt = world.now + Int64(world.number(in: 1000...12_000)) * 1_000_000
+            changesAt = simulator.now + Int64(simulator.number(in: 1000...12_000)) * 1_000_000
             reader?.begin()
         }
     }
 }
 
-/// A process that goes on where its group is, by librdkafka's rules.
+/// A consumer that resumes from its group's offsets, with librdkafka's error handling.
 final class OffsetReader: ClusterClientProcess {
     static let partitions = 3
 
-    private let place: OffsetReaderPlace
+    private let slot: OffsetReaderSlot
     private let internet: VirtualInternet
-    private lazy var link = CoordinatorClient(client, key: place.group)
+    private lazy var link = CoordinatorClient(client, key: slot.group)
     private var identity: (memberId: String, generation: Int32, instanceId: String?) = ("", -1, nil)
     private var offsets: [Int32: Int64] = [:]
     private var isOver = false
@@ -180,33 +198,34 @@ final class OffsetReader: ClusterClientProcess {
     var isReading: Bool { !offsets.isEmpty }
 
     init(
-        _ place: OffsetReaderPlace, _ number: Int, _ world: World, _ internet: VirtualInternet, _ oracle: ClusterOracle,
-        _ bootstrap: [SocketAddress]
+        _ slot: OffsetReaderSlot, number: Int, simulator: Simulator, internet: VirtualInternet, oracle: ClusterOracle,
+        bootstrap: [SocketAddress]
     ) {
-        (self.place, self.internet) = (place, internet)
-        super.init("\(place.group).\(number)", world, internet, oracle, bootstrap)
+        self.slot = slot
+        self.internet = internet
+        super.init("\(slot.group).\(number)", simulator, internet, oracle, bootstrap)
     }
 
     private var loop: any EventLoop { client.loop }
 
     func begin() {
-        world.addTrace("\(name) begins, \(place.joins ? "a member" : "by itself")")
-        inside { self.place.joins ? self.join() : self.ask() }
+        simulator.addTrace("\(name) begins, \(slot.joins ? "a member" : "by itself")")
+        onLoop { self.slot.joins ? self.join() : self.fetchOffsets() }
     }
 
-    /// Ends without a word.
+    /// Exits without leaving the group.
     func end() {
-        world.addTrace("\(name) ends")
+        simulator.addTrace("\(name) ends")
         isOver = true
-        life.isAlive = false
-        internet.died(life)
+        lifetime.isAlive = false
+        internet.died(lifetime)
     }
 
     // MARK: Joining
 
     private func join() {
         let request = JoinGroupRequest {
-            $0.groupId = place.group
+            $0.groupId = slot.group
             $0.sessionTimeoutMs = 120_000
             $0.rebalanceTimeoutMs = 5000
             $0.groupInstanceId = "static"
@@ -215,7 +234,9 @@ final class OffsetReader: ClusterClientProcess {
         }
         link.send(request, timeout: .seconds(10), deadline: .distantFuture, code: \.errorCode) { [self] result in
             guard !isOver else { return }
-            guard case .success(let response) = result, !response.errorCode.isError else { return again { self.join() } }
+            guard case .success(let response) = result, !response.errorCode.isError else {
+                return again { self.join() }
+            }
             identity = (response.memberId, response.generationId, "static")
             sync()
         }
@@ -223,7 +244,7 @@ final class OffsetReader: ClusterClientProcess {
 
     private func sync() {
         let request = SyncGroupRequest {
-            $0.groupId = place.group
+            $0.groupId = slot.group
             $0.generationId = identity.generation
             $0.memberId = identity.memberId
             $0.groupInstanceId = identity.instanceId
@@ -232,25 +253,28 @@ final class OffsetReader: ClusterClientProcess {
         }
         link.send(request, timeout: .seconds(10), deadline: .distantFuture, code: \.errorCode) { [self] result in
             guard !isOver else { return }
-            guard case .success(let response) = result, !response.errorCode.isError else { return again { self.join() } }
-            ask()
+            guard case .success(let response) = result, !response.errorCode.isError else {
+                return again { self.join() }
+            }
+            fetchOffsets()
         }
     }
 
-    private func again(_ action: @escaping () -> Void) { inside(after: 100_000_000, action) }
+    private func again(_ action: @escaping () -> Void) { onLoop(after: 100_000_000, action: action) }
 
     // MARK: Offsets
 
-    private func ask() {
-        let known = place.told
+    private func fetchOffsets() {
+        let known = slot.acknowledged
         let request = OffsetFetchRequest {
             $0.requireStable = true
             $0.groups = [
                 OffsetFetchRequest.OffsetFetchRequestGroup {
-                    $0.groupId = place.group
+                    $0.groupId = slot.group
                     $0.topics = [
                         OffsetFetchRequest.OffsetFetchRequestTopics {
-                            ($0.name, $0.topicId) = ("t", place.topicId)
+                            $0.name = "t"
+                            $0.topicId = slot.topicId
                             $0.partitionIndexes = (0..<OffsetReader.partitions).map { Int32($0) }
                         }
                     ]
@@ -260,43 +284,45 @@ final class OffsetReader: ClusterClientProcess {
         link.send(request, timeout: .seconds(20), deadline: .distantFuture, code: { _ in .none }) { [self] result in
             guard !isOver, case .success(let response) = result, let group = response.groups.first else { return }
             switch group.errorCode {
-            case .none: read(group, known)
-            case .coordinatorLoadInProgress: again { self.ask() }
-            default: oracle.violate("\(name) is told \(group.errorCode), and never asks again")
+            case .none: read(group, known: known)
+            case .coordinatorLoadInProgress: again { self.fetchOffsets() }
+            default: oracle.recordViolation("\(name) is told \(group.errorCode), and never asks again")
             }
         }
     }
 
-    private func read(_ group: OffsetFetchResponse.OffsetFetchResponseGroup, _ known: [Int32: Int64]) {
+    private func read(_ group: OffsetFetchResponse.OffsetFetchResponseGroup, known: [Int32: Int64]) {
         for partition in group.topics.flatMap(\.partitions) {
             if partition.errorCode.isError {
-                return oracle.violate("\(name) is told \(partition.errorCode) of t-\(partition.partitionIndex)")
+                return oracle.recordViolation("\(name) is told \(partition.errorCode) of t-\(partition.partitionIndex)")
             }
             let offset = max(partition.committedOffset, 0)
             offsets[partition.partitionIndex] = offset
             guard offset < known[partition.partitionIndex] ?? 0 else { continue }
-            let told = known[partition.partitionIndex] ?? 0
-            oracle.violate("\(name) begins t-\(partition.partitionIndex) at \(offset), and was told of \(told)")
+            let acknowledged = known[partition.partitionIndex] ?? 0
+            oracle.recordViolation(
+                "\(name) begins t-\(partition.partitionIndex) at \(offset), and was told of \(acknowledged)")
         }
-        world.addTrace("\(name) reads \(offsets.sorted { $0.key < $1.key }.map { "\($0.key)@\($0.value)" })")
+        simulator.addTrace("\(name) reads \(offsets.sorted { $0.key < $1.key }.map { "\($0.key)@\($0.value)" })")
         commit()
     }
 
     /// Commits what it has read since, without waiting for the answer to the last commit.
     private func commit() {
         guard !isOver else { return }
-        inside(after: 20_000_000 + world.delay(upTo: 200_000)) { self.commit() }
-        let partition = Int32(world.number(in: 0...OffsetReader.partitions - 1))
+        onLoop(after: 20_000_000 + simulator.delay(upTo: 200_000)) { self.commit() }
+        let partition = Int32(simulator.number(in: 0...OffsetReader.partitions - 1))
         let offset = (offsets[partition] ?? 0) + 1
         offsets[partition] = offset
         let request = OffsetCommitRequest {
-            $0.groupId = place.group
+            $0.groupId = slot.group
             $0.memberId = identity.memberId
             $0.generationIdOrMemberEpoch = identity.generation
             $0.groupInstanceId = identity.instanceId
             $0.topics = [
                 OffsetCommitRequest.OffsetCommitRequestTopic {
-                    ($0.name, $0.topicId) = ("t", place.topicId)
+                    $0.name = "t"
+                    $0.topicId = slot.topicId
                     $0.partitions = [
                         OffsetCommitRequest.OffsetCommitRequestPartition {
                             $0.partitionIndex = partition
@@ -312,10 +338,12 @@ final class OffsetReader: ClusterClientProcess {
             defer { isFirst = false }
             return isFirst
         }
-        link.send(request, while: once, timeout: .seconds(20), deadline: .distantFuture, code: { _ in .none }) { [self] result in
-            guard case .success(let response) = result, response.topics.first?.partitions.first?.errorCode == ErrorCode.none
+        link.send(request, while: once, timeout: .seconds(20), deadline: .distantFuture, code: { _ in .none }) {
+            [self] result in
+            guard case .success(let response) = result,
+                response.topics.first?.partitions.first?.errorCode == ErrorCode.none
             else { return }
-            place.told[partition] = max(place.told[partition] ?? 0, offset)
+            slot.acknowledged[partition] = max(slot.acknowledged[partition] ?? 0, offset)
         }
     }
 }

@@ -1,7 +1,5 @@
-// What the log of `__consumer_offsets` says of a group, as far as the oracle of `GroupOracle` wants to know it: read by
-// code of its own, so that a mistake in the coordinator's replay is none of the oracle's.
-//
-// Worlds have one topic, so a partition is its number.
+// A group's state, rebuilt from `__consumer_offsets` for `GroupOracle`. It shares no code, and so no bugs, with the
+// coordinator's replay. The scenarios have one topic, so an index identifies a partition.
 
 import Basics
 import Bytes
@@ -14,9 +12,9 @@ struct GroupView: Equatable {
     struct Member: Equatable {
         var instanceId: String?
         var epoch: Int32 = -1
-        /// What it has, with the epochs in which it was given.
+        /// Assigned partitions, with their assignment epochs.
         var assigned: [Int32: Int32] = [:]
-        /// What it has still to give up.
+        /// Partitions pending revocation.
         var revoking: Set<Int32> = []
     }
 
@@ -38,30 +36,30 @@ struct GroupView: Equatable {
         return members[memberId]?.epoch
     }
 
-    /// Whether another member of a group of the consumer protocol has the static name `instance`. Of a classic group the log tells
-    /// only when it has settled.
-    func gives(_ instance: String, toOtherThan memberId: String) -> Bool {
+    /// Whether another member of a consumer-protocol group has the instance ID. A classic group logs this only once it
+    /// is stable.
+    func assignsInstance(_ instance: String, toOtherThan memberId: String) -> Bool {
         members.contains { $0.key != memberId && $0.value.instanceId == instance }
     }
 
     // MARK: Fencing
 
-    /// Whether the coordinator has taken what it has from a member that believes itself in `generation`. Of a classic
-    /// group that is so in each later generation: an absent static member stays in the group, and loses nevertheless.
+    /// Whether a member that believes it is in `generation` has lost its assignment. In a classic group, any later
+    /// generation fences it, even an absent static member that remains in the group.
     func hasFenced(_ memberId: String, generation believed: Int32) -> Bool {
         guard memberIds.contains(memberId) else { return true }
         return classic[memberId] != nil && believed < generation ?? 0
     }
 
     /// Whether a heartbeat must be refused that tells nothing but this id and epoch.
-    func refusesHeartbeat(_ memberId: String, _ epoch: Int32) -> Bool {
+    func refusesHeartbeat(_ memberId: String, epoch: Int32) -> Bool {
         guard let known = self.epoch(of: memberId) else { return true }
         return epoch < known
     }
 
-    /// Whether a commit for `partition` must be refused. A member of the consumer protocol may commit in an older epoch for
-    /// what it has had since then (KIP-1251).
-    func refusesCommit(_ memberId: String, _ epoch: Int32, _ partition: Int32) -> Bool {
+    /// Whether a commit for `partition` must be refused. A member of the consumer protocol may commit in an older epoch
+    /// for what it has had since then (KIP-1251).
+    func refusesCommit(_ memberId: String, epoch: Int32, partition: Int32) -> Bool {
         guard let known = self.epoch(of: memberId) else { return true }
         guard epoch < known else { return false }
         guard let member = members[memberId] else { return true }
@@ -69,7 +67,7 @@ struct GroupView: Equatable {
         return given > epoch
     }
 
-    /// A partition that two members have at once, the one perhaps still to give it up.
+    /// A partition that is assigned to, or pending revocation by, two members.
     var sharedPartition: Int32? {
         var seen: Set<Int32> = []
         for (_, member) in members.sorted(by: { $0.key < $1.key }) {
@@ -82,8 +80,8 @@ struct GroupView: Equatable {
 
     // MARK: Records
 
-    /// Takes over a record that is not about an offset. The caller has found the group by `groupId(of:)`.
-    mutating func take(_ record: GroupRecord) {
+    /// Applies a non-offset record of this group.
+    mutating func apply(_ record: GroupRecord) {
         switch record {
         case .classicGroup(_, let value):
             generation = value?.generation
@@ -91,14 +89,21 @@ struct GroupView: Equatable {
             for member in value?.members ?? [] { classic[member.memberId] = member.groupInstanceId }
             if value != nil { members = [:] }
         case .consumerGroup(_, let value):
-            if value != nil { (generation, classic) = (nil, [:]) }
+            if value != nil {
+                generation = nil
+                classic = [:]
+            }
         case .member(let key, let value):
-            guard let value else { return members[key.memberId] = nil }
-            (generation, classic) = (nil, [:])
+            guard let value else {
+                members[key.memberId] = nil
+                return
+            }
+            generation = nil
+            classic = [:]
             members[key.memberId, default: Member()].instanceId = value.instanceId
         case .memberCurrent(let key, let value):
-            guard let value else { return members[key.memberId]?.lose() ?? () }
-            members[key.memberId]?.take(value)
+            guard let value else { return members[key.memberId]?.clearAssignment() ?? () }
+            members[key.memberId]?.apply(value)
         default: break
         }
     }
@@ -116,9 +121,13 @@ struct GroupView: Equatable {
 }
 
 extension GroupView.Member {
-    mutating func lose() { (epoch, assigned, revoking) = (-1, [:], []) }
+    mutating func clearAssignment() {
+        epoch = -1
+        assigned = [:]
+        revoking = []
+    }
 
-    mutating func take(_ value: ConsumerGroupCurrentMemberAssignmentValue) {
+    mutating func apply(_ value: ConsumerGroupCurrentMemberAssignmentValue) {
         epoch = value.memberEpoch
         assigned = [:]
         for topic in value.assignedPartitions {

@@ -1,22 +1,22 @@
-// A world of groups: the whole broker, one or two groups of our client's members in all kinds (both protocols, eager
-// and cooperative, static, mixed, so that groups are converted while they work), a producer, an operator, and ghosts.
-// Members stand still for longer than their sessions, fall silent, crash, leave and come back; connections break; the
-// wall clock jumps; the disk is slow; the broker is stopped and killed, and loses its power where its topics sync
-// before they acknowledge. Then the faults stop, and every group must settle. What must be true is in `GroupOracle`.
+// Simulates one broker with one or two consumer groups, a producer, an operator and zombie members. Members use both
+// protocols, eager and cooperative assignors and static membership; mixed groups are converted online.
+//
+// Members pause beyond their sessions, are partitioned, crash, leave and rejoin. Connections break, the wall clock
+// jumps and the disk is slow. The broker is stopped and killed, and loses power if its topics use fsync. Afterward
+// every group must stabilize. `GroupOracle` checks the invariants.
 
 import Basics
 import Broker
 import Client
 import Replicas
 
-/// One world of this kind.
-package final class GroupWorld {
-    private let world: World
+package final class GroupScenario {
+    private let simulator: Simulator
     private let internet: VirtualInternet
     private let machine: Machine
     private let oracle: GroupOracle
     private let producer: GroupProducer
-    private let ghost: StaleMember
+    private let staleMember: StaleMember
     private let administrator: OffsetResetter
     private let groups: [SimulatedGroup]
     private let partitions: Int
@@ -26,30 +26,31 @@ package final class GroupWorld {
     private var isReading = false
 
     private init(seed: UInt64) {
-        let world = World(seed: seed)
-        self.world = world
-        internet = VirtualInternet(world)
-        internet.breakChance = world.chance(20) ? 1 : 0
-        if world.chance(25) { world.poolDelayMax = 200_000 }
-        let isStrict = world.chance(40)
-        oracle = GroupOracle(world, isStrict: isStrict)
-        machine = Machine(world, internet, GroupWorld.settings(world, isStrict: isStrict))
+        let simulator = Simulator(seed: seed)
+        self.simulator = simulator
+        internet = VirtualInternet(simulator)
+        internet.breakChance = simulator.chance(20) ? 1 : 0
+        if simulator.chance(25) { simulator.maxPoolDelay = 200_000 }
+        let usesFsync = simulator.chance(40)
+        oracle = GroupOracle(simulator, usesFsync: usesFsync)
+        machine = Machine(
+            simulator, internet: internet, settings: GroupScenario.settings(simulator, usesFsync: usesFsync))
         machine.disk.observer = oracle.log
-        partitions = world.number(in: 1...5)
-        producer = GroupProducer(world, internet, partitions: partitions)
-        ghost = StaleMember(world, internet, oracle, partitions: partitions)
-        administrator = OffsetResetter(world, internet, oracle)
-        groups = (0..<(world.chance(30) ? 2 : 1)).map { SimulatedGroup(world, id: "g\($0)") }
-        ghost.known = { [groups] in groups.flatMap(\.said) }
+        partitions = simulator.number(in: 1...5)
+        producer = GroupProducer(simulator, internet: internet, partitions: partitions)
+        staleMember = StaleMember(simulator, internet: internet, oracle: oracle, partitions: partitions)
+        administrator = OffsetResetter(simulator, internet: internet, oracle: oracle)
+        groups = (0..<(simulator.chance(30) ? 2 : 1)).map { SimulatedGroup(simulator, id: "g\($0)") }
+        staleMember.known = { [groups] in groups.flatMap(\.pastIdentities) }
         oracle.onGeneration = { [weak self] group in self?.convert(group) }
     }
 
-    private static func settings(_ world: World, isStrict: Bool) -> [(key: String, value: String)] {
-        func pick(_ values: [Int]) -> String { String(values[world.number(in: 0...values.count - 1)]) }
+    private static func settings(_ simulator: Simulator, usesFsync: Bool) -> [(key: String, value: String)] {
+        func pick(_ values: [Int]) -> String { String(values[simulator.number(in: 0...values.count - 1)]) }
         return [
             // Rarer than in short histories.
             ("log.cleaner.backoff.ms", "400"), ("log.retention.check.interval.ms", "2000"),
-            ("log.durability", isStrict ? "fsync" : "page-cache"),
+            ("log.durability", usesFsync ? "fsync" : "page-cache"),
             ("offsets.retention.minutes", pick([1, 10_080])), ("offsets.retention.check.interval.ms", "1500"),
             ("group.initial.rebalance.delay.ms", pick([0, 500, 3000])), ("group.min.session.timeout.ms", "1000"),
             ("group.consumer.min.session.timeout.ms", "1000"), ("group.consumer.session.timeout.ms", "6000"),
@@ -58,25 +59,28 @@ package final class GroupWorld {
         ]
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let one = GroupWorld(seed: seed)
-        one.run()
-        let world = one.world
+        let scenario = GroupScenario(seed: seed)
+        scenario.run()
+        let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
-            violations: one.oracle.violations, trace: world.trace, traceHash: world.traceHash, events: world.eventCount,
-            simulatedSeconds: Double(world.now) / 1e9)
+            violations: scenario.oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount,
+            simulatedSeconds: Double(simulator.now) / 1e9)
     }
 
-    // MARK: The course of a world
+    // MARK: Phases
 
     private func run() {
         machine.start()
         producer.start()
-        ghost.start()
-        guard step(seconds: 20, until: { self.producer.hasTopic }) else { return oracle.violate("no topic was made") }
-        for _ in 0..<world.number(in: 2...9) {
-            pause(seconds: world.number(in: 1...9))
+        staleMember.start()
+        guard step(seconds: 20, until: { self.producer.hasTopic }) else {
+            return oracle.recordViolation("no topic was made")
+        }
+        for _ in 0..<simulator.number(in: 2...9) {
+            pause(seconds: simulator.number(in: 1...9))
             fault()
             guard oracle.violations.isEmpty else { return }
         }
@@ -86,18 +90,18 @@ package final class GroupWorld {
 
     /// Runs for a while, restarts what is to be restarted, and stops at the first violation.
     private func step(seconds: Int, until isDone: @escaping () -> Bool) -> Bool {
-        let end = world.now + Int64(seconds) * 1_000_000_000
-        var next = world.now
-        while world.now < end, oracle.violations.isEmpty {
+        let end = simulator.now + Int64(seconds) * 1_000_000_000
+        var next = simulator.now
+        while simulator.now < end, oracle.violations.isEmpty {
             next += 100_000_000
-            // Something is due then, so that the time passes.
-            world.after(next - world.now) {}
-            let isReached = world.run(seconds: 1, eventsMax: 500_000) {
-                self.look()
-                return self.world.now >= next || !self.oracle.violations.isEmpty
+            // An empty event makes the virtual clock advance.
+            simulator.after(next - simulator.now) {}
+            let isReached = simulator.run(seconds: 1, maxEvents: 500_000) {
+                self.reloadLogIfServing()
+                return self.simulator.now >= next || !self.oracle.violations.isEmpty
             }
             guard isReached else {
-                oracle.violate("too much happens in a tenth of a second")
+                oracle.recordViolation("too much happens in a tenth of a second")
                 return false
             }
             if isDone() { return true }
@@ -109,23 +113,23 @@ package final class GroupWorld {
     private func pause(seconds: Int) { _ = step(seconds: seconds) { false } }
 
     /// After each event: reads the log as soon as the broker serves.
-    private func look() {
+    private func reloadLogIfServing() {
         guard !isReading, machine.isServing else { return }
         isReading = true
-        for fault in oracle.log.reload(machine.disk, lostPower: hasLostPower) { oracle.violate(fault) }
+        for fault in oracle.log.reload(machine.disk, lostPower: hasLostPower) { oracle.recordViolation(fault) }
         hasLostPower = false
-        oracle.servesSince = world.now
+        oracle.servesSince = simulator.now
     }
 
     private func maintain() {
-        if let failure = machine.failure { oracle.violate("the broker failed: \(failure)") }
-        if let at = restartsAt, at <= world.now {
+        if let failure = machine.failure { oracle.recordViolation("the broker failed: \(failure)") }
+        if let at = restartsAt, at <= simulator.now {
             restartsAt = nil
             machine.start()
         }
         for group in groups {
-            for seat in group.seats {
-                seat.supervise { GroupMember(world, internet, oracle, $0, number: $1) }
+            for slot in group.slots {
+                slot.supervise { GroupMember(simulator, internet: internet, oracle: oracle, settings: $0, number: $1) }
             }
         }
     }
@@ -133,85 +137,90 @@ package final class GroupWorld {
     // MARK: Faults
 
     private func fault() {
-        let group = groups[world.number(in: 0...groups.count - 1)]
-        let seat = group.seats[world.number(in: 0...group.seats.count - 1)]
-        let long = Int64(world.number(in: 500...20_000)) * 1_000_000
-        switch world.number(in: 0...13) {
-        case 0, 1: seat.present?.stall(nanoseconds: long)
-        case 2: seat.present?.silence(nanoseconds: long)
-        case 3: seat.present?.crash()
+        let group = groups[simulator.number(in: 0...groups.count - 1)]
+        let slot = group.slots[simulator.number(in: 0...group.slots.count - 1)]
+        let duration = Int64(simulator.number(in: 500...20_000)) * 1_000_000
+        switch simulator.number(in: 0...13) {
+        case 0, 1: slot.current?.stall(nanoseconds: duration)
+        case 2: slot.current?.silence(nanoseconds: duration)
+        case 3: slot.current?.crash()
         case 4:
-            if group.isMixed, world.chance(70) { seat.settings.groupProtocol.toggle() }
-            seat.present?.leave()
-        case 5, 6: double(seat, long)
-        case 7: if let process = seat.present { internet.cut(process.life) }
-        case 8: world.wallClockJump += Int64(world.number(in: -200...200)) * 1000
+            if group.isMixed, simulator.chance(70) { slot.settings.groupProtocol.toggle() }
+            slot.current?.leave()
+        case 5, 6: startDuplicate(slot, duration: duration)
+        case 7: if let process = slot.current { internet.dropConnections(process.lifetime) }
+        case 8: simulator.wallClockJump += Int64(simulator.number(in: -200...200)) * 1000
         case 9: reset(group)
-        case 10: for other in group.seats { other.present?.stall(nanoseconds: long) }
+        case 10: for other in group.slots { other.current?.stall(nanoseconds: duration) }
         default: endBroker()
         }
     }
 
-    /// The old process stands still, and a new one with the same name takes its place; it wakes up later.
-    private func double(_ seat: MemberSlot, _ long: Int64) {
-        guard let old = seat.present else { return }
-        old.stall(nanoseconds: long)
-        if group(of: seat).isMixed, world.chance(30) { seat.settings.groupProtocol.toggle() }
-        seat.start { GroupMember(world, internet, oracle, $0, number: $1) }
+    /// Pauses a member and starts a replacement with the same name. The old process resumes later.
+    private func startDuplicate(_ slot: MemberSlot, duration: Int64) {
+        guard let old = slot.current else { return }
+        old.stall(nanoseconds: duration)
+        if group(of: slot).isMixed, simulator.chance(30) { slot.settings.groupProtocol.toggle() }
+        slot.start { GroupMember(simulator, internet: internet, oracle: oracle, settings: $0, number: $1) }
     }
 
-    /// A member of the consumer protocol comes, so that the group is converted, before one of the others has heard what it has to
-    /// give up in the generation that has just begun.
+    /// Adds a consumer-protocol member, converting the group before another member has learned its revocations for the
+    /// new generation.
     private func convert(_ id: String) {
-        guard !ghost.isEnding, let group = groups.first(where: { $0.id == id }), group.isMixed, world.chance(30) else { return }
-        let seats = group.seats.filter { $0.present != nil }
-        guard seats.count > 1 else { return }
-        let late = world.number(in: 0...seats.count - 1)
-        let other = seats[(late + 1) % seats.count]
-        world.after(0) { [self] in
-            seats[late].present?.stall(nanoseconds: Int64(world.number(in: 500...4000)) * 1_000_000)
-            other.present?.crash()
+        guard !staleMember.isEnding, let group = groups.first(where: { $0.id == id }), group.isMixed,
+            simulator.chance(30)
+        else { return }
+        let slots = group.slots.filter { $0.current != nil }
+        guard slots.count > 1 else { return }
+        let late = simulator.number(in: 0...slots.count - 1)
+        let other = slots[(late + 1) % slots.count]
+        simulator.after(0) { [self] in
+            slots[late].current?.stall(nanoseconds: Int64(simulator.number(in: 500...4000)) * 1_000_000)
+            other.current?.crash()
             other.settings.groupProtocol = .consumer
-            other.start { GroupMember(self.world, self.internet, self.oracle, $0, number: $1) }
+            other.start {
+                GroupMember(self.simulator, internet: self.internet, oracle: self.oracle, settings: $0, number: $1)
+            }
         }
     }
 
-    private func group(of seat: MemberSlot) -> SimulatedGroup {
-        let group = groups.first { $0.seats.contains { $0 === seat } }
+    private func group(of slot: MemberSlot) -> SimulatedGroup {
+        let group = groups.first { $0.slots.contains { $0 === slot } }
         guard let group else { preconditionFailure("a seat of another world") }
         return group
     }
 
     private func endBroker() {
         guard restartsAt == nil, machine.isServing else { return }
-        let power = oracle.isStrict && world.chance(50)
-        if !power, world.chance(30) { machine.stop() } else { machine.kill(power: power) }
+        let power = oracle.usesFsync && simulator.chance(50)
+        if !power, simulator.chance(30) { machine.stop() } else { machine.kill(power: power) }
         oracle.log.died(lostPower: power)
-        (hasLostPower, isReading) = (power, false)
-        restartsAt = world.now + world.delay(upTo: world.chance(20) ? 10_000_000 : 1_000_000)
+        hasLostPower = power
+        isReading = false
+        restartsAt = simulator.now + simulator.delay(upTo: simulator.chance(20) ? 10_000_000 : 1_000_000)
     }
 
     /// All members go, the operator resets the offsets, all come back.
     private func reset(_ group: SimulatedGroup) {
-        for seat in group.seats {
-            seat.isVacant = true
-            if world.chance(70) { seat.present?.leave() } else { seat.present?.crash() }
+        for slot in group.slots {
+            slot.isVacant = true
+            if simulator.chance(70) { slot.current?.leave() } else { slot.current?.crash() }
         }
         if step(seconds: 30, until: { [oracle] in self.isReading && oracle.log[group.id].isEmpty }) {
             var isDone = false
             administrator.reset(group.id) { isDone = true }
             _ = step(seconds: 20) { isDone }
         }
-        for seat in group.seats { seat.isVacant = false }
+        for slot in group.slots { slot.isVacant = false }
     }
 
     // MARK: The end
 
     private func finish() {
-        world.addTrace("the faults stop")
+        simulator.addTrace("the faults stop")
         internet.breakChance = 0
         producer.isEnding = true
-        ghost.isEnding = true
+        staleMember.isEnding = true
         var problem: String?
         var settled: (owners: [String], since: Int64)?
         let isSettled = step(seconds: 150) {
@@ -219,34 +228,37 @@ package final class GroupWorld {
             let owners = self.groups.map { "\(self.oracle.ownerNames($0.id))" }
             if problem != nil || settled?.owners != owners { settled = nil }
             guard problem == nil else { return false }
-            let since = settled?.since ?? self.world.now
+            let since = settled?.since ?? self.simulator.now
             settled = (owners, since)
-            // Whoever takes turns with another in one place is not settled.
-            return self.world.now - since >= 6_000_000_000
+            // Require stable owners for six seconds, to detect processes that keep fencing each other.
+            return self.simulator.now - since >= 6_000_000_000
         }
         if !isSettled, oracle.violations.isEmpty {
-            oracle.violate("does not settle: \(problem ?? "members take turns")")
+            oracle.recordViolation("does not settle: \(problem ?? "members take turns")")
         }
-        world.addTrace("end")
+        simulator.addTrace("end")
     }
 
-    /// A settled group of cooperative members gets another one, so that some must revoke partitions. They stand still before they
-    /// hear of it, and a member of the consumer protocol joins: nobody may get these partitions yet.
+    /// Adds a member to a stable cooperative group, pauses the others before they learn of their revocations, and adds
+    /// a consumer-protocol member. The unrevoked partitions must not be reassigned yet.
     private func convertWhileRevoking() {
-        let isCooperative = { (seat: MemberSlot) in
-            seat.settings.groupProtocol == .classic && seat.settings.assignors == [.cooperativeSticky]
+        let isCooperative = { (slot: MemberSlot) in
+            slot.settings.groupProtocol == .classic && slot.settings.assignors == [.cooperativeSticky]
         }
-        guard let group = groups.first(where: { $0.seats.count < partitions && $0.seats.allSatisfy(isCooperative) }) else { return }
+        guard let group = groups.first(where: { $0.slots.count < partitions && $0.slots.allSatisfy(isCooperative) })
+        else { return }
         func join(_ groupProtocol: GroupProtocol) {
-            var settings = group.seats[0].settings
-            (settings.name, settings.groupProtocol, settings.instanceId) = ("\(group.id).\(groupProtocol)", groupProtocol, nil)
-            GroupMember(world, internet, oracle, settings, number: 1).start()
+            var settings = group.slots[0].settings
+            settings.name = "\(group.id).\(groupProtocol)"
+            settings.groupProtocol = groupProtocol
+            settings.instanceId = nil
+            GroupMember(simulator, internet: internet, oracle: oracle, settings: settings, number: 1).start()
         }
         var isAssigned = false
         oracle.onGeneration = { if $0 == group.id { isAssigned = true } }
         join(.classic)
-        guard world.run(seconds: 10, until: { isAssigned }) else { return }
-        for seat in group.seats { seat.present?.stall(nanoseconds: 3_000_000_000) }
+        guard simulator.run(seconds: 10, until: { isAssigned }) else { return }
+        for slot in group.slots { slot.current?.stall(nanoseconds: 3_000_000_000) }
         join(.consumer)
         pause(seconds: 4)
     }
@@ -256,7 +268,7 @@ package final class GroupWorld {
         let data = broker.replicaStatus.filter { $0.id.topic == GroupMember.topic }
         let ends = Dictionary(uniqueKeysWithValues: data.map { ($0.id.partition, $0.endOffset.rawValue) })
         for group in groups {
-            if let problem = oracle.unsettled(group.id, ends) { return problem }
+            if let problem = oracle.unsettled(group.id, ends: ends) { return problem }
         }
         return nil
     }

@@ -1,10 +1,9 @@
-// The places of a group's members: each is taken by one process after the other, by two at once if a new one starts
-// while the old one stands still.
+// The member slots of a simulated group. A slot runs one process at a time, or two if a replacement starts while the
+// old one is paused.
 
 import Basics
 import Client
 
-/// One place.
 final class MemberSlot {
     var settings: MemberSettings
     /// All processes that there were, the present one last.
@@ -12,14 +11,14 @@ final class MemberSlot {
     /// No process is started for now.
     var isVacant = false
     private var startsAt: Int64?
-    private let world: World
+    private let simulator: Simulator
 
-    init(_ world: World, _ settings: MemberSettings) {
-        self.world = world
+    init(_ simulator: Simulator, settings: MemberSettings) {
+        self.simulator = simulator
         self.settings = settings
     }
 
-    var present: GroupMember? { processes.last.flatMap { $0.isOver ? nil : $0 } }
+    var current: GroupMember? { processes.last.flatMap { $0.isOver ? nil : $0 } }
 
     func start(_ make: (MemberSettings, Int) -> GroupMember) {
         startsAt = nil
@@ -30,46 +29,46 @@ final class MemberSlot {
 
     /// Has a process come up some time after the last one ended.
     func supervise(_ make: (MemberSettings, Int) -> GroupMember) {
-        guard !isVacant, present == nil else { return }
+        guard !isVacant, current == nil else { return }
         guard let startsAt else {
-            let slow = world.chance(30) ? 12_000_000 : 2_000_000
-            startsAt = world.now + 100_000_000 + world.delay(upTo: slow)
+            let slow = simulator.chance(30) ? 12_000_000 : 2_000_000
+            startsAt = simulator.now + 100_000_000 + simulator.delay(upTo: slow)
             return
         }
-        if startsAt <= world.now { start(make) }
+        if startsAt <= simulator.now { start(make) }
     }
 }
 
 /// The members of one group.
 final class SimulatedGroup {
     let id: String
-    let seats: [MemberSlot]
+    let slots: [MemberSlot]
     /// Members of both protocols come and go.
     let isMixed: Bool
 
-    init(_ world: World, id: String) {
+    init(_ simulator: Simulator, id: String) {
         self.id = id
         let lists: [[ClassicAssignor]] = [[.range], [.roundRobin], [.cooperativeSticky], [.range, .cooperativeSticky]]
-        let assignors = lists[world.number(in: 0...3)]
-        let kind = world.number(in: 0...4)
+        let assignors = lists[simulator.number(in: 0...3)]
+        let kind = simulator.number(in: 0...4)
         let isMixed = kind == 4
         self.isMixed = isMixed
-        let hasStatic = world.chance(50)
-        seats = (0..<world.number(in: 2...4)).map { number in
-            let usesNew = isMixed ? world.chance(50) : kind >= 2
+        let hasStatic = simulator.chance(50)
+        slots = (0..<simulator.number(in: 2...4)).map { number in
+            let usesNew = isMixed ? simulator.chance(50) : kind >= 2
             return MemberSlot(
-                world,
-                MemberSettings(
+                simulator,
+                settings: MemberSettings(
                     group: id, name: "\(id).\(number)", groupProtocol: usesNew ? .consumer : .classic,
-                    assignors: assignors, instanceId: hasStatic && world.chance(60) ? "\(id)-s\(number)" : nil,
-                    slowness: world.chance(20) ? 1_500_000 : 50_000))
+                    assignors: assignors, instanceId: hasStatic && simulator.chance(60) ? "\(id)-s\(number)" : nil,
+                    maxProcessingTime: simulator.chance(20) ? 1_500_000 : 50_000))
         }
     }
 
-    var processes: [GroupMember] { seats.flatMap(\.processes) }
+    var processes: [GroupMember] { slots.flatMap(\.processes) }
 
-    /// Whom members have been, the last of each seat last.
-    var said: [(group: String, identity: MemberIdentity, isClassic: Bool)] {
+    /// All past member identities, oldest first within each slot.
+    var pastIdentities: [(group: String, identity: MemberIdentity, isClassic: Bool)] {
         processes.flatMap { process in
             process.identities.map { (id, $0, process.settings.groupProtocol == .classic) }
         }

@@ -1,9 +1,8 @@
-// A chance beside the world's: what draws from it leaves the draws of everything else as they were.
+// An independent random stream. Drawing from it does not change the simulator's other random choices.
 
 import Basics
 
-/// Draws of their own.
-final class Chance {
+final class RandomStream {
     private var random: SeededRandom
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }

@@ -1,4 +1,4 @@
-// A simulated machine that runs a broker: its disk stays, its processes come and go.
+// A simulated machine that runs a broker. Its disk persists across process restarts.
 
 import Basics
 import Broker
@@ -11,46 +11,46 @@ final class Machine {
     static let address = SocketAddress(host: "node", port: 9092)
 
     let name: String
-    let world: World
+    let simulator: Simulator
     let internet: VirtualInternet
     let disk: VirtualDisk
     private let settings: [(key: String, value: String)]
     private(set) var broker: Broker?
-    private(set) var life = ProcessLifetime("none")
+    private(set) var lifetime = ProcessLifetime("none")
     private var loops: [VirtualLoop] = []
     private(set) var failure: String?
     private var starts = 0
-    /// The last process ended by itself, since it could not go on.
+    /// The last process halted on a fatal error.
     private(set) var hasHalted = false
     /// How an empty disk is formatted before the process starts; nil leaves it to the process.
-    var formation: FormatOptions?
+    var formatOptions: FormatOptions?
     var loopCount = 2
     var bucket: VirtualBucket?
-    /// A folder is not formatted yet, and others are.
-    private var hasNewFolder = false
+    /// One log directory is unformatted while the others are formatted.
+    private var hasNewDirectory = false
     /// How far its wall clock is off, in milliseconds.
     var wallClockJump: Int64 = 0 {
-        didSet { life.wallClockJump = wallClockJump }
+        didSet { lifetime.wallClockJump = wallClockJump }
     }
-    /// What its monotonic clock said when the world began, in nanoseconds. Counts from the next start on.
+    /// The monotonic clock at the start of the simulation, in nanoseconds. Takes effect at the next process start.
     var uptime: Int64 = 0
 
     /// A machine with an empty disk, or with what `disk` holds now.
     init(
-        _ world: World, _ internet: VirtualInternet, _ settings: [(key: String, value: String)] = [],
+        _ simulator: Simulator, internet: VirtualInternet, settings: [(key: String, value: String)] = [],
         disk: VirtualDisk? = nil, name: String = "node"
     ) {
         self.name = name
-        self.world = world
+        self.simulator = simulator
         self.internet = internet
         self.settings = settings
-        self.disk = disk?.copy(in: world) ?? VirtualDisk(world)
+        self.disk = disk?.copy(in: simulator) ?? VirtualDisk(simulator)
     }
 
     /// The broker has registered and answers.
-    var isServing: Bool { life.isAlive && (broker?.brokerEpoch ?? -1) >= 0 }
+    var isServing: Bool { lifetime.isAlive && (broker?.brokerEpoch ?? -1) >= 0 }
 
-    /// The start came to its end: the node serves what its roles say.
+    /// Startup has completed for all of the node's roles.
     private(set) var hasStarted = false
 
     /// Starts a process on the disk as it is.
@@ -59,15 +59,17 @@ final class Machine {
         hasHalted = false
         hasStarted = false
         failure = nil
-        life = ProcessLifetime("broker-\(starts)", on: name)
-        (life.wallClockJump, life.uptime) = (wallClockJump, uptime)
-        let life = life
-        loops = (0..<loopCount).map { VirtualLoop(index: $0, world: world, life: life) }
+        lifetime = ProcessLifetime("broker-\(starts)", on: name)
+        lifetime.wallClockJump = wallClockJump
+        lifetime.uptime = uptime
+        let lifetime = lifetime
+        loops = (0..<loopCount).map { VirtualLoop(index: $0, simulator: simulator, lifetime: lifetime) }
         let environment = Environment(
-            clock: VirtualClock(world: world, life: life), random: VirtualRandom(world: world), loops: loops, fileSystem: disk,
-            network: VirtualNetwork(internet: internet, loops: loops, life: life),
-            pool: VirtualPool(world: world, life: life))
-        let noted = world
+            clock: VirtualClock(simulator: simulator, lifetime: lifetime), random: VirtualRandom(simulator: simulator),
+            loops: loops, fileSystem: disk,
+            network: VirtualNetwork(internet: internet, loops: loops, lifetime: lifetime),
+            pool: VirtualPool(simulator: simulator, lifetime: lifetime))
+        let noted = simulator
         let label = name == "node" ? "broker" : name
         let logger = Logger(clock: environment.clock) { line in
             noted.addTrace("\(label) \(line.split(separator: " ").dropFirst().joined(separator: " ").dropLast())")
@@ -75,7 +77,7 @@ final class Machine {
         let halt: @Sendable (StartFailure) -> Void = { reason in
             noted.addTrace("HALT \(reason)")
             self.hasHalted = true
-            life.isAlive = false
+            lifetime.isAlive = false
         }
         do {
             let given = [
@@ -87,84 +89,85 @@ final class Machine {
             let amqp = settings.contains { $0.0 == "martlet.amqp.listeners" } ? [] : [("martlet.amqp.listeners", "")]
             let values = (given + amqp + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) }
             let configuration = try NodeConfiguration(values)
-            try format(environment, configuration)
+            try format(environment, configuration: configuration)
             broker = try Broker.start(
-                environment, configuration, logger: logger, bucket: bucket?.link(from: self) ?? NoBucket(), onHalt: halt
+                environment, configuration: configuration, logger: logger,
+                bucket: bucket?.link(from: self) ?? NoBucket(), onHalt: halt
             ) { failure in
                 if case .stopped? = failure { return }
-                if let failure { self.fail("\(failure)") } else { self.hasStarted = life === self.life }
+                if let failure { self.fail("\(failure)") } else { self.hasStarted = lifetime === self.lifetime }
             }
         } catch {
             fail("\(error)")
         }
     }
 
-    /// Formats an empty disk, or a folder that is empty beside others, as a program of its own that has ended when the node
-    /// starts.
-    private func format(_ environment: Environment, _ configuration: NodeConfiguration) throws {
+    /// Formats an empty disk or a new log directory, as a separate command run before startup would.
+    private func format(_ environment: Environment, configuration: NodeConfiguration) throws {
         let isNew = disk.files(in: "/data").isEmpty
-        guard isNew ? formation != nil : hasNewFolder else { return }
+        guard isNew ? formatOptions != nil : hasNewDirectory else { return }
         let clusterId = configuration["cluster.id"] ?? ""
         _ = try Storage.format(
-            environment, configuration, clusterId: clusterId, formation: formation ?? FormatOptions(voters: .none),
+            environment, node: configuration, clusterId: clusterId,
+            formation: formatOptions ?? FormatOptions(voters: .none),
             ignoresFormatted: !isNew)
-        hasNewFolder = false
+        hasNewDirectory = false
         disk.releaseLocks()
     }
 
-    /// The process has ended, and one of its folders is on a new disk.
-    func replace(_ folder: String) {
-        disk.erase(folder)
-        hasNewFolder = true
+    /// Replaces the disk of one log directory. The process must have exited.
+    func replace(_ directory: String) {
+        disk.erase(directory)
+        hasNewDirectory = true
     }
 
     private func fail(_ reason: String) {
-        // What was cut off in the middle has nothing to say any more.
-        guard !disk.faults.isCut else { return }
+        // Ignore failures caused by an injected crash.
+        guard !disk.faults.hasCrashed else { return }
         failure = reason
-        world.addTrace("broker did not start: \(reason)")
+        simulator.addTrace("broker did not start: \(reason)")
     }
 
-    /// Stops the process in order; what is under way is answered first.
+    /// Shuts down gracefully, completing requests in flight, and waits for the exit.
     func stop() {
-        guard broker != nil, life.isAlive else { return }
+        guard broker != nil, lifetime.isAlive else { return }
         beginStop()
-        guard world.run(seconds: 30, until: { !self.life.isAlive }) else { return fail("does not stop") }
+        guard simulator.run(seconds: 30, until: { !self.lifetime.isAlive }) else { return fail("does not stop") }
         end()
     }
 
-    /// Begins to stop the process in order; it `isOver` when it has.
+    /// Starts a graceful shutdown. `hasExited` becomes true when it completes.
     func beginStop() {
-        guard let broker, life.isAlive else { return }
-        world.addTrace("STOP\(suffix)")
-        let life = life
+        guard let broker, lifetime.isAlive else { return }
+        simulator.addTrace("STOP\(suffix)")
+        let lifetime = lifetime
         broker.stop { failure in
-            guard life === self.life else { return }
+            guard lifetime === self.lifetime else { return }
             if let failure { self.fail("\(failure)") }
-            life.isAlive = false
+            lifetime.isAlive = false
         }
     }
 
-    /// The process has ended, in order or by itself.
-    var isOver: Bool { !life.isAlive }
+    /// Whether the process has exited.
+    var hasExited: Bool { !lifetime.isAlive }
 
     private var suffix: String { name == "node" ? "" : " \(name)" }
 
-    /// Takes away what a process leaves that has ended.
+    /// Releases the connections and file locks of an exited process.
     func end(isSilent: Bool = false) {
-        life.isAlive = false
+        lifetime.isAlive = false
         broker = nil
-        internet.died(life, isSilent: isSilent)
+        internet.died(lifetime, isSilent: isSilent)
         disk.releaseLocks()
     }
 
-    /// Ends the process at once. A power cut takes what was not synced, too.
+    /// Kills the process. A power loss also drops unsynced data.
     func kill(power: Bool) {
-        world.addTrace((power ? "POWER CUT" : "KILL") + suffix)
+        simulator.addTrace((power ? "POWER CUT" : "KILL") + suffix)
         end(isSilent: power && name != "node")
         if power { disk.cutPower() }
     }
 }
 
-/// Proof of `@unchecked Sendable`: as for `World`; a virtual machine's callbacks run on the world's thread only.
+/// Proof of `@unchecked Sendable`: callbacks run only on the simulator's thread.
 extension Machine: @unchecked Sendable {}

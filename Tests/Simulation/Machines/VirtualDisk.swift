@@ -1,17 +1,16 @@
-// A disk that forgets what was not synced. What a process sees is one thing, what is durable another: a write becomes
-// durable by `sync` of its file, a name, of a folder too, by `syncDirectory` of the folder that it stands in.
+// A simulated file system that loses unsynced data. A write becomes durable when its file is synced, and a directory
+// entry when its parent directory is synced.
 //
-// A killed process leaves everything that it wrote. A power cut leaves of each file its synced content and, by chance,
-// a part of the later writes, the last of them perhaps torn; and of the names in each folder those that were synced and
-// a prefix of the later changes there, whatever became of other folders.
+// A killed process loses no writes. After a power loss, each file keeps its synced content and a random prefix of later
+// writes, the last possibly torn. Each directory independently keeps its synced entries and a prefix of later changes.
 //
-// Tests that need no crash use `MemoryFiles` of `Tests/Kit`.
+// Tests that need no crashes use `MemoryFiles`.
 
 import Basics
 import Bytes
 import Environment
 
-/// Sees what becomes of files.
+/// Observes file writes and syncs.
 protocol DiskObserver: AnyObject {
     func wrote(_ bytes: [UInt8], to path: String)
     /// What was written to the file is durable; of all files if none is named.
@@ -20,73 +19,73 @@ protocol DiskObserver: AnyObject {
 
 /// The disk of one simulated machine; it outlives the processes that use it.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class VirtualDisk: FileSystem, @unchecked Sendable {
-    let world: World
-    private var root: Folder
+    let simulator: Simulator
+    private var root: Directory
     private var locks: Set<String> = []
     private var powerCuts = 0
     let faults: DiskFaults
     /// Told of each write and sync that succeeded.
     weak var observer: (any DiskObserver)?
 
-    init(_ world: World) {
-        self.world = world
-        faults = DiskFaults(world)
-        root = Folder()
+    init(_ simulator: Simulator) {
+        self.simulator = simulator
+        faults = DiskFaults(simulator)
+        root = Directory()
     }
 
     private static func parts(_ path: String) -> [Substring] { path.split(separator: "/") }
 
-    /// What stands at a path.
-    private func node(_ parts: some Sequence<Substring>) -> Folder.Node? {
-        var node = Folder.Node.folder(root)
+    /// The file or directory at a path.
+    private func node(_ parts: some Sequence<Substring>) -> Directory.Node? {
+        var node = Directory.Node.directory(root)
         for part in parts {
-            guard case .folder(let folder) = node, let next = folder.nodes[String(part)] else { return nil }
+            guard case .directory(let directory) = node, let next = directory.nodes[String(part)] else { return nil }
             node = next
         }
         return node
     }
 
-    private func folder(_ path: String, _ operation: String) throws(FileError) -> Folder {
-        guard case .folder(let folder)? = node(VirtualDisk.parts(path)) else {
-            throw FileError(.notFound, operation, path: path)
+    private func directory(_ path: String, operation: String) throws(FileError) -> Directory {
+        guard case .directory(let directory)? = node(VirtualDisk.parts(path)) else {
+            throw FileError(.notFound, operation: operation, path: path)
         }
-        return folder
+        return directory
     }
 
-    /// The folder that a path's last name stands in, and that name.
-    private func place(_ path: String, _ operation: String) throws(FileError) -> (folder: Folder, name: String) {
+    /// Splits a path into its parent directory and last component.
+    private func place(_ path: String, operation: String) throws(FileError) -> (folder: Directory, name: String) {
         let parts = VirtualDisk.parts(path)
-        guard let name = parts.last, case .folder(let folder)? = node(parts.dropLast()) else {
-            throw FileError(.notFound, operation, path: path)
+        guard let name = parts.last, case .directory(let directory)? = node(parts.dropLast()) else {
+            throw FileError(.notFound, operation: operation, path: path)
         }
-        return (folder, String(name))
+        return (directory, String(name))
     }
 
     // MARK: Content
 
     /// Another disk with the same content, all of it durable.
-    func copy(in world: World) -> VirtualDisk {
-        let copy = VirtualDisk(world)
-        copy.root = root.copy(in: world)
+    func copy(in simulator: Simulator) -> VirtualDisk {
+        let copy = VirtualDisk(simulator)
+        copy.root = root.copy(in: simulator)
         copy.powerCuts = powerCuts
         return copy
     }
 
-    /// The paths of all files below `folder`, sorted.
-    func files(in folder: String) -> [String] {
-        guard case .folder(let found)? = node(VirtualDisk.parts(folder)) else { return [] }
-        return found.paths(below: folder).sorted()
+    /// The paths of all files below `directory`, sorted.
+    func files(in directory: String) -> [String] {
+        guard case .directory(let found)? = node(VirtualDisk.parts(directory)) else { return [] }
+        return found.paths(below: directory).sorted()
     }
 
-    /// Bytes of all files below `folder`.
-    func used(_ folder: String) -> Int {
-        guard case .folder(let found)? = node(VirtualDisk.parts(folder)) else { return 0 }
+    /// Bytes of all files below `directory`.
+    func used(_ directory: String) -> Int {
+        guard case .directory(let found)? = node(VirtualDisk.parts(directory)) else { return 0 }
         return found.byteCount
     }
 
-    /// What is in a file, to be looked at and to be damaged.
+    /// Direct access to a file's content, for inspection and corruption.
     subscript(path: String) -> [UInt8]? {
         get {
             guard case .file(let inode)? = node(VirtualDisk.parts(path)) else { return nil }
@@ -105,143 +104,149 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
 
     func cutPower() {
         powerCuts += 1
-        root.cutPower(world)
+        root.cutPower(simulator)
     }
 
     var uptimeId: String? { "\(powerCuts)" }
 
     /// A new disk takes the place of this one.
-    func erase() { root = Folder() }
+    func erase() { root = Directory() }
 
-    /// The same for what stands below a folder at the top.
+    /// Erases one top-level directory.
     func erase(_ path: String) {
         root.change([(String(path.dropFirst()), nil)])
         root.sync()
     }
 
-    /// What stands at `path` is gone, while no process runs.
+    /// Durably removes `path`. No process may be running.
     func lose(_ path: String) { put(nil, at: path) }
 
-    /// The folder at `path` as it is now.
-    func backup(_ path: String) -> Folder? {
-        guard case .folder(let folder)? = node(VirtualDisk.parts(path)) else { return nil }
-        return folder.copy(in: world)
+    /// A copy of the directory at `path`.
+    func backup(_ path: String) -> Directory? {
+        guard case .directory(let directory)? = node(VirtualDisk.parts(path)) else { return nil }
+        return directory.copy(in: simulator)
     }
 
-    /// A backup takes the place of what stands at `path`, while no process runs.
-    func restore(_ backup: Folder, at path: String) { put(.folder(backup.copy(in: world)), at: path) }
+    /// Replaces `path` with a backup. No process may be running.
+    func restore(_ backup: Directory, at path: String) { put(.directory(backup.copy(in: simulator)), at: path) }
 
-    private func put(_ node: Folder.Node?, at path: String) {
-        guard let place = try? place(path, "put") else { return }
+    private func put(_ node: Directory.Node?, at path: String) {
+        guard let place = try? place(path, operation: "put") else { return }
         place.folder.change([(place.name, node)])
         place.folder.sync()
     }
 
-    /// Room left where `path` is; nil if it has no end.
-    func room(_ path: String) -> Int? {
+    /// Free bytes on the volume of `path`, or nil if unlimited.
+    func freeBytes(_ path: String) -> Int? {
         faults.volume(of: path).flatMap { volume in volume.capacity.map { $0 - used(volume.path) } }
     }
 
-    private func requireRoom(_ operation: String, _ path: String) throws(FileError) {
-        if let room = room(path), room <= 0 { throw FileError(.noSpace, operation, path: path) }
+    private func requireSpace(_ operation: String, path: String) throws(FileError) {
+        if let freeBytes = freeBytes(path), freeBytes <= 0 {
+            throw FileError(.noSpace, operation: operation, path: path)
+        }
     }
 
     // MARK: FileSystem
 
-    func open(_ path: String, _ mode: OpenMode) throws(FileError) -> any File {
-        let (folder, name) = try place(path, "open")
-        if case .file(let inode)? = folder.nodes[name] {
+    func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
+        let (directory, name) = try place(path, operation: "open")
+        if case .file(let inode)? = directory.nodes[name] {
             if mode == .replace {
-                try faults.change("open", path)
+                try faults.change("open", path: path)
                 inode.change(.truncate(0))
             } else {
-                try faults.look("open", path)
+                try faults.access("open", path: path)
             }
-            return VirtualFile(path, inode, self)
+            return VirtualFile(path, inode: inode, disk: self)
         }
-        guard mode == .create || mode == .replace else { throw FileError(.notFound, "open", path: path) }
-        try faults.change("open", path)
-        try requireRoom("open", path)
-        let inode = Inode(world)
-        folder.change([(name, .file(inode))])
-        return VirtualFile(path, inode, self)
+        guard mode == .create || mode == .replace else { throw FileError(.notFound, operation: "open", path: path) }
+        try faults.change("open", path: path)
+        try requireSpace("open", path: path)
+        let inode = Inode(simulator)
+        directory.change([(name, .file(inode))])
+        return VirtualFile(path, inode: inode, disk: self)
     }
 
     func createDirectory(_ path: String) throws(FileError) {
-        var folder = root
+        var directory = root
         for part in VirtualDisk.parts(path) {
             let name = String(part)
-            if case .folder(let next)? = folder.nodes[name] {
-                folder = next
+            if case .directory(let next)? = directory.nodes[name] {
+                directory = next
                 continue
             }
-            guard folder.nodes[name] == nil else { throw FileError(.exists, "mkdir", path: path) }
-            try faults.change("mkdir", path)
-            try requireRoom("mkdir", path)
-            let made = Folder()
-            folder.change([(name, .folder(made))])
-            folder = made
+            guard directory.nodes[name] == nil else { throw FileError(.exists, operation: "mkdir", path: path) }
+            try faults.change("mkdir", path: path)
+            try requireSpace("mkdir", path: path)
+            let made = Directory()
+            directory.change([(name, .directory(made))])
+            directory = made
         }
     }
 
     func entries(_ path: String) throws(FileError) -> [DirectoryEntry] {
-        try faults.look("opendir", path)
-        return try folder(path, "opendir").nodes.map { name, node in
-            if case .folder = node { return DirectoryEntry(name: name, isDirectory: true) }
+        try faults.access("opendir", path: path)
+        return try directory(path, operation: "opendir").nodes.map { name, node in
+            if case .directory = node { return DirectoryEntry(name: name, isDirectory: true) }
             return DirectoryEntry(name: name, isDirectory: false)
         }.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
     }
 
     func attributes(_ path: String) throws(FileError) -> FileAttributes? {
-        try faults.look("stat", path)
+        try faults.access("stat", path: path)
         switch node(VirtualDisk.parts(path)) {
         case .file(let inode):
             return FileAttributes(size: inode.content.count, isDirectory: false, modified: inode.modified)
-        case .folder: return FileAttributes(size: 0, isDirectory: true, modified: 0)
+        case .directory: return FileAttributes(size: 0, isDirectory: true, modified: 0)
         case nil: return nil
         }
     }
 
     func rename(_ source: String, to target: String) throws(FileError) {
-        let from = try place(source, "rename")
-        let to = try place(target, "rename")
-        guard let node = from.folder.nodes[from.name] else { throw FileError(.notFound, "rename", path: source) }
+        let from = try place(source, operation: "rename")
+        let to = try place(target, operation: "rename")
+        guard let node = from.folder.nodes[from.name] else {
+            throw FileError(.notFound, operation: "rename", path: source)
+        }
         precondition(from.folder === to.folder, "names move inside their folder only")
-        try faults.change("rename", source)
+        try faults.change("rename", path: source)
         from.folder.change([(from.name, nil), (to.name, node)])
     }
 
     func remove(_ path: String) throws(FileError) {
-        let (folder, name) = try place(path, "unlink")
-        guard let node = folder.nodes[name] else { throw FileError(.notFound, "unlink", path: path) }
-        if case .folder(let inner) = node, !inner.nodes.isEmpty { throw FileError(.notEmpty, "unlink", path: path) }
-        try faults.change("unlink", path)
-        folder.change([(name, nil)])
+        let (directory, name) = try place(path, operation: "unlink")
+        guard let node = directory.nodes[name] else { throw FileError(.notFound, operation: "unlink", path: path) }
+        if case .directory(let inner) = node, !inner.nodes.isEmpty {
+            throw FileError(.notEmpty, operation: "unlink", path: path)
+        }
+        try faults.change("unlink", path: path)
+        directory.change([(name, nil)])
     }
 
     func syncDirectory(_ path: String) throws(FileError) {
-        let folder = try folder(path, "fsync")
-        try faults.sync("fsync", path)
-        folder.sync()
+        let directory = try directory(path, operation: "fsync")
+        try faults.sync("fsync", path: path)
+        directory.sync()
     }
 
     func disk(_ path: String) throws(FileError) -> (any Disk)? {
-        VirtualVolume(self, "/" + (VirtualDisk.parts(path).first ?? ""))
+        VirtualVolume(self, path: "/" + (VirtualDisk.parts(path).first ?? ""))
     }
 
     /// Makes everything durable below `path`.
     fileprivate func syncAll(_ path: String) throws(FileError) {
-        let folder = try folder(path, "syncfs")
-        try faults.syncAll(path) { folder.drop() }
-        folder.syncAll()
+        let directory = try directory(path, operation: "syncfs")
+        try faults.syncAll(path) { directory.drop() }
+        directory.syncAll()
         observer?.synced(nil)
     }
 
     func lock(_ path: String) throws(FileError) -> any FileLock {
-        try faults.look("lock", path)
-        guard locks.insert(path).inserted else { throw FileError(.locked, "lock", path: path) }
-        let (folder, name) = try place(path, "lock")
-        if folder.nodes[name] == nil { folder.change([(name, .file(Inode(world)))]) }
+        try faults.access("lock", path: path)
+        guard locks.insert(path).inserted else { throw FileError(.locked, operation: "lock", path: path) }
+        let (directory, name) = try place(path, operation: "lock")
+        if directory.nodes[name] == nil { directory.change([(name, .file(Inode(simulator)))]) }
         return VirtualLock()
     }
 
@@ -253,14 +258,17 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
 
 final class VirtualLock: FileLock {}
 
-/// What stands below a folder at the top is on a disk of its own.
+/// Each top-level directory is a separate volume.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 private final class VirtualVolume: Disk, @unchecked Sendable {
     private let disk: VirtualDisk
     private let path: String
 
-    init(_ disk: VirtualDisk, _ path: String) { (self.disk, self.path) = (disk, path) }
+    init(_ disk: VirtualDisk, path: String) {
+        self.disk = disk
+        self.path = path
+    }
 
     func sync() throws(FileError) { try disk.syncAll(path) }
 }

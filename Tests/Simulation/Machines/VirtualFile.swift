@@ -1,4 +1,4 @@
-// Files of the virtual disk: what a process sees of one, what of it is durable, and what a failed sync forgot.
+// Files and directories of `VirtualDisk`, with their visible and their durable content.
 
 import Basics
 import Bytes
@@ -12,12 +12,12 @@ final class Inode {
     private var pending: [Change] = []
     /// Wall-clock milliseconds of the last change.
     fileprivate(set) var modified: Int64 = 0
-    private let world: World
+    private let simulator: Simulator
     private var pressure: SeededRandom
 
-    init(_ world: World) {
-        self.world = world
-        pressure = SeededRandom(seed: world.seed)
+    init(_ simulator: Simulator) {
+        self.simulator = simulator
+        pressure = SeededRandom(seed: simulator.seed)
     }
 
     enum Change {
@@ -43,7 +43,7 @@ final class Inode {
     func change(_ change: Change) {
         apply(change, to: &content)
         pending.append(change)
-        modified = VirtualClock(world: world).wallClock.milliseconds
+        modified = VirtualClock(simulator: simulator).wallClock.milliseconds
     }
 
     func sync() {
@@ -51,10 +51,11 @@ final class Inode {
         pending = []
     }
 
-    /// By a chance of the file's own, so that a question changes nothing else: other processes press on the memory.
+    /// Simulates page cache pressure. Uses a separate random stream, so that the query does not affect the rest of the
+    /// run.
     func isResident() -> Bool { Int.random(in: 0..<100, using: &pressure) < 70 }
 
-    /// A sync failed: the kernel takes the pages for clean, and they never reach the disk.
+    /// Simulates a failed sync: the kernel marks the pages clean, and they never reach the disk.
     func drop() { pending = [] }
 
     /// Other content, all of it durable.
@@ -64,15 +65,15 @@ final class Inode {
         pending = []
     }
 
-    /// What a power cut leaves.
-    func cutPower(_ world: World) {
+    /// Keeps the synced content and a random prefix of the pending changes.
+    func cutPower(_ simulator: Simulator) {
         var kept = synced
-        let count = pending.isEmpty ? 0 : world.number(in: 0...pending.count)
+        let count = pending.isEmpty ? 0 : simulator.number(in: 0...pending.count)
         for (index, change) in pending.prefix(count).enumerated() {
-            if index == count - 1, case .write(let position, let bytes) = change, world.chance(50) {
+            if index == count - 1, case .write(let position, let bytes) = change, simulator.chance(50) {
                 // Torn: a part was written; the rest is missing, or zeros where only the size became durable.
-                let part = Array(bytes.prefix(world.number(in: 0...bytes.count)))
-                let zeros = world.chance(50) ? [UInt8](repeating: 0, count: bytes.count - part.count) : []
+                let part = Array(bytes.prefix(simulator.number(in: 0...bytes.count)))
+                let zeros = simulator.chance(50) ? [UInt8](repeating: 0, count: bytes.count - part.count) : []
                 apply(.write(position: position, bytes: part + zeros), to: &kept)
             } else {
                 apply(change, to: &kept)
@@ -82,11 +83,11 @@ final class Inode {
     }
 }
 
-/// The names in a folder, of files and of other folders.
-final class Folder {
+/// The entries of a directory.
+final class Directory {
     enum Node {
         case file(Inode)
-        case folder(Folder)
+        case directory(Directory)
     }
 
     private(set) var nodes: [String: Node] = [:]
@@ -106,8 +107,8 @@ final class Folder {
 
     private var sorted: [(name: String, node: Node)] { nodes.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
 
-    func cutPower(_ world: World) {
-        let count = pending.isEmpty ? 0 : world.number(in: 0...pending.count)
+    func cutPower(_ simulator: Simulator) {
+        let count = pending.isEmpty ? 0 : simulator.number(in: 0...pending.count)
         for change in pending.prefix(count) {
             for (name, node) in change { durable[name] = node }
         }
@@ -115,17 +116,17 @@ final class Folder {
         pending = []
         for (_, node) in sorted {
             switch node {
-            case .file(let inode): inode.cutPower(world)
-            case .folder(let folder): folder.cutPower(world)
+            case .file(let inode): inode.cutPower(simulator)
+            case .directory(let directory): directory.cutPower(simulator)
             }
         }
     }
 
-    private func each(_ file: (Inode) -> Void, _ folder: (Folder) -> Void) {
+    private func each(_ file: (Inode) -> Void, directory: (Directory) -> Void) {
         for (_, node) in sorted {
             switch node {
             case .file(let inode): file(inode)
-            case .folder(let inner): folder(inner)
+            case .directory(let inner): directory(inner)
             }
         }
     }
@@ -133,22 +134,22 @@ final class Folder {
     /// Makes everything below durable.
     func syncAll() {
         sync()
-        each({ $0.sync() }, { $0.syncAll() })
+        each({ $0.sync() }, directory: { $0.syncAll() })
     }
 
     /// Forgets all unsynced data below.
-    func drop() { each({ $0.drop() }, { $0.drop() }) }
+    func drop() { each({ $0.drop() }, directory: { $0.drop() }) }
 
-    func copy(in world: World) -> Folder {
-        let copy = Folder()
+    func copy(in simulator: Simulator) -> Directory {
+        let copy = Directory()
         for (name, node) in sorted {
             switch node {
             case .file(let inode):
-                let twin = Inode(world)
+                let twin = Inode(simulator)
                 twin.replace(with: inode.content)
                 twin.modified = inode.modified
                 copy.nodes[name] = .file(twin)
-            case .folder(let folder): copy.nodes[name] = .folder(folder.copy(in: world))
+            case .directory(let directory): copy.nodes[name] = .directory(directory.copy(in: simulator))
             }
         }
         copy.sync()
@@ -157,37 +158,37 @@ final class Folder {
 
     func paths(below path: String) -> [String] {
         sorted.flatMap { name, node in
-            if case .folder(let folder) = node { return folder.paths(below: path + "/" + name) }
+            if case .directory(let directory) = node { return directory.paths(below: path + "/" + name) }
             return [path + "/" + name]
         }
     }
 
     var byteCount: Int {
         var count = 0
-        each({ count += $0.content.count }, { count += $0.byteCount })
+        each({ count += $0.content.count }, directory: { count += $0.byteCount })
         return count
     }
 }
 
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class VirtualFile: File, @unchecked Sendable {
     let path: String
     let inode: Inode
     private let disk: VirtualDisk
 
-    init(_ path: String, _ inode: Inode, _ disk: VirtualDisk) {
+    init(_ path: String, inode: Inode, disk: VirtualDisk) {
         self.path = path
         self.inode = inode
         self.disk = disk
     }
 
     func size() throws(FileError) -> Int {
-        try disk.faults.look("fstat", path)
+        try disk.faults.access("fstat", path: path)
         return inode.content.count
     }
 
     func read(at position: Int, count: Int) throws(FileError) -> ByteSlice {
-        try disk.faults.read("pread", path)
+        try disk.faults.read("pread", path: path)
         let start = min(position, inode.content.count)
         return ByteSlice(Array(inode.content[start..<min(start + max(0, count), inode.content.count)]))
     }
@@ -195,16 +196,16 @@ final class VirtualFile: File, @unchecked Sendable {
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError) {
         let bytes = slices.flatMap(\.array)
         do throws(FileError) {
-            try disk.faults.write("pwritev", path)
+            try disk.faults.write("pwritev", path: path)
         } catch {
             // A part of it may have been written, whatever ended it.
-            put(Array(bytes.prefix(disk.world.number(in: 0...bytes.count))), at: position)
+            put(Array(bytes.prefix(disk.simulator.number(in: 0...bytes.count))), at: position)
             throw error
         }
         let fresh = position + bytes.count - inode.content.count
-        if fresh > 0, let room = disk.room(path), room < fresh {
-            put(Array(bytes.prefix(max(0, bytes.count - (fresh - max(0, room))))), at: position)
-            throw FileError(.noSpace, "pwritev", path: path)
+        if fresh > 0, let freeBytes = disk.freeBytes(path), freeBytes < fresh {
+            put(Array(bytes.prefix(max(0, bytes.count - (fresh - max(0, freeBytes))))), at: position)
+            throw FileError(.noSpace, operation: "pwritev", path: path)
         }
         var at = position
         for slice in slices {
@@ -220,7 +221,7 @@ final class VirtualFile: File, @unchecked Sendable {
 
     func sync() throws(FileError) {
         do throws(FileError) {
-            try disk.faults.sync("fdatasync", path)
+            try disk.faults.sync("fdatasync", path: path)
         } catch {
             if error.kind == .notSynced { inode.drop() }
             throw error
@@ -230,7 +231,7 @@ final class VirtualFile: File, @unchecked Sendable {
     }
 
     func truncate(to size: Int) throws(FileError) {
-        try disk.faults.write("ftruncate", path)
+        try disk.faults.write("ftruncate", path: path)
         inode.change(.truncate(size))
     }
 
@@ -250,20 +251,20 @@ final class VirtualWindow: ReadWindow {
         self.count = count
     }
 
-    private func bytes(at position: Int, _ length: Int) throws(FileError) -> ByteSlice {
+    private func bytes(at position: Int, length: Int) throws(FileError) -> ByteSlice {
         let slice = try file.read(at: position, count: length)
-        guard slice.count == length else { throw FileError(.inputOutput, "read mapping", path: file.path) }
+        guard slice.count == length else { throw FileError(.inputOutput, operation: "read mapping", path: file.path) }
         return slice
     }
 
     func copy(at position: Int, count: Int, into memory: Memory) throws(FileError) {
-        memory.copy(try bytes(at: position, count), to: 0)
+        memory.copy(try bytes(at: position, length: count), to: 0)
     }
 
     func load<Value: FixedWidthInteger & BitwiseCopyable>(
         _ type: Value.Type, at position: Int
     ) throws(FileError) -> Value {
-        try bytes(at: position, MemoryLayout<Value>.size).load(type, at: 0)
+        try bytes(at: position, length: MemoryLayout<Value>.size).load(type, at: 0)
     }
 
     func isResident(_ range: Range<Int>) -> Bool { file.inode.isResident() }

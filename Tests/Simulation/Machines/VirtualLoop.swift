@@ -1,4 +1,4 @@
-// Event loops, pool, clock and chance of one simulated process.
+// The event loops, thread pool, clock and random source of a simulated process.
 
 import Basics
 import Bytes
@@ -6,25 +6,25 @@ import Environment
 
 /// Whether a simulated process lives; events of a dead one do not run.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class ProcessLifetime: @unchecked Sendable {
     var isAlive = true
     let name: String
     /// Where it runs, for the network.
     let machine: String
-    /// Microseconds that a job of its pool may wait; the world's if nil.
-    var poolDelayMax: Int?
-    /// Until then none of its loops runs anything, as if the machine did nothing else than swap.
+    /// The maximum queueing delay of a pool job in microseconds, or nil for the simulator's default.
+    var maxPoolDelay: Int?
+    /// The whole process is paused until this time, as on a thrashing machine.
     var stalledUntil: Int64 = 0
-    /// The same for its loops alone: what its pool has begun goes on.
+    /// Pauses only the event loops; pool jobs continue.
     var loopsStalledUntil: Int64 = 0
     /// The same for one of its loops.
     var stalledLoop = (index: 0, until: Int64(0))
-    /// Until then nothing that it sends or is sent arrives; then all of it does.
+    /// Network traffic to and from the process is held until this time.
     var silentUntil: Int64 = 0
-    /// How far the wall clock of its machine is off the world's, in milliseconds.
+    /// The machine's wall clock offset, in milliseconds.
     var wallClockJump: Int64 = 0
-    /// What the monotonic clock of its machine said when the world began, in nanoseconds.
+    /// The machine's monotonic clock at the start of the simulation, in nanoseconds.
     var uptime: Int64 = 0
 
     init(_ name: String, on machine: String? = nil) {
@@ -33,77 +33,77 @@ final class ProcessLifetime: @unchecked Sendable {
     }
 }
 
-/// A loop whose every callback is an event of the world.
+/// An event loop whose callbacks are simulator events.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class VirtualLoop: EventLoop, @unchecked Sendable {
     let index: Int
-    let buffers = BufferPool(idleBytesMax: 1 << 20)
-    let world: World
-    let life: ProcessLifetime
+    let buffers = BufferPool(maxIdleBytes: 1 << 20)
+    let simulator: Simulator
+    let lifetime: ProcessLifetime
     private var nextToken: UInt64 = 1
     private var timers: Set<UInt64> = []
     /// Messages are delivered in the order of the posts.
     private var lastPost: Int64 = 0
 
-    init(index: Int, world: World, life: ProcessLifetime) {
+    init(index: Int, simulator: Simulator, lifetime: ProcessLifetime) {
         self.index = index
-        self.world = world
-        self.life = life
+        self.simulator = simulator
+        self.lifetime = lifetime
     }
 
-    var now: Instant { Instant(nanoseconds: world.now + life.uptime) }
-    var isInside: Bool { world.running === self }
+    var now: Instant { Instant(nanoseconds: simulator.now + lifetime.uptime) }
+    var isInside: Bool { simulator.running === self }
 
     func assertInside() { precondition(isInside, "called outside of the loop") }
 
     /// Runs `action` inside the loop after `delay`, if the process still lives then.
-    func enter(after delay: Int64, isTimer: Bool = false, _ action: @escaping () -> Void) {
-        world.after(delay) {
-            guard self.life.isAlive else { return }
+    func enter(after delay: Int64, isTimer: Bool = false, action: @escaping () -> Void) {
+        simulator.after(delay) {
+            guard self.lifetime.isAlive else { return }
             let stalled = self.stalled
             if stalled <= 0, self.held.isEmpty { return self.run(action) }
             self.held.append((isTimer, action))
-            if self.held.count == 1 { self.world.after(stalled, self.release) }
+            if self.held.count == 1 { self.simulator.after(stalled, action: self.release) }
         }
     }
 
-    /// What came while the process stood still, in the order in which it came.
+    /// Events that arrived during a pause, in arrival order.
     private var held: [(isTimer: Bool, action: () -> Void)] = []
 
-    /// How long it still stands still.
+    /// The remaining pause, in nanoseconds.
     private var stalled: Int64 {
-        let own = life.stalledLoop.index == index ? life.stalledLoop.until : 0
-        return max(life.stalledUntil, life.loopsStalledUntil, own) - world.now
+        let own = lifetime.stalledLoop.index == index ? lifetime.stalledLoop.until : 0
+        return max(lifetime.stalledUntil, lifetime.loopsStalledUntil, own) - simulator.now
     }
 
     /// A loop that wakes takes its messages first, then the timers that are due, as the real one does.
     private func release() {
-        guard life.isAlive else { return }
-        if stalled > 0 { return world.after(stalled, release) }
+        guard lifetime.isAlive else { return }
+        if stalled > 0 { return simulator.after(stalled, action: release) }
         let due = held.filter { !$0.isTimer } + held.filter { $0.isTimer }
         held = []
         for entry in due { run(entry.action) }
     }
 
     private func run(_ action: () -> Void) {
-        let before = world.running
-        world.running = self
+        let before = simulator.running
+        simulator.running = self
         action()
-        world.running = before
+        simulator.running = before
     }
 
     func post(_ message: @escaping @Sendable () -> Void) {
-        if let duration = world.jobDuration, duration > 0 {
-            // In the order of the posts, and behind none of them that others sent meanwhile.
-            world.jobDuration = duration + 1000
-            return enter(after: duration, message)
+        if let duration = simulator.jobDuration, duration > 0 {
+            // Keep a slow job's posts in order, independently of other senders' posts.
+            simulator.jobDuration = duration + 1000
+            return enter(after: duration, action: message)
         }
-        lastPost = max(lastPost, world.now + world.delay(upTo: 50))
-        enter(after: lastPost - world.now, message)
+        lastPost = max(lastPost, simulator.now + simulator.delay(upTo: 50))
+        enter(after: lastPost - simulator.now, action: message)
     }
 
-    func schedule(at instant: Instant, _ action: @escaping () -> Void) -> TimerToken {
+    func schedule(at instant: Instant, action: @escaping () -> Void) -> TimerToken {
         let token = nextToken
         nextToken += 1
         timers.insert(token)
@@ -121,47 +121,49 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
     let interleavesSteps = true
 
     func runNext(_ action: @escaping () -> Void) {
-        lastStep = max(lastStep, world.now + world.delay(upTo: 5))
-        enter(after: lastStep - world.now, action)
+        lastStep = max(lastStep, simulator.now + simulator.delay(upTo: 5))
+        enter(after: lastStep - simulator.now, action: action)
     }
 }
 
 /// A pool whose jobs run after a while, in any order.
 struct VirtualPool: Pool {
-    let world: World
-    let life: ProcessLifetime
+    let simulator: Simulator
+    let lifetime: ProcessLifetime
 
     func run(_ work: @escaping @Sendable () -> Void) {
-        begin(after: world.delay(upTo: life.poolDelayMax ?? world.poolDelayMax) + (world.jobDuration ?? 0), work)
+        begin(
+            after: simulator.delay(upTo: lifetime.maxPoolDelay ?? simulator.maxPoolDelay)
+                + (simulator.jobDuration ?? 0), work: work)
     }
 
-    /// A process that stands still works nothing.
-    private func begin(after delay: Int64, _ work: @escaping @Sendable () -> Void) {
-        world.after(delay) {
-            guard life.isAlive else { return }
-            let stalled = life.stalledUntil - world.now
-            if stalled > 0 { return begin(after: stalled, work) }
-            world.jobDuration = 0
+    /// Postpones the job while the process is paused.
+    private func begin(after delay: Int64, work: @escaping @Sendable () -> Void) {
+        simulator.after(delay) {
+            guard lifetime.isAlive else { return }
+            let stalled = lifetime.stalledUntil - simulator.now
+            if stalled > 0 { return begin(after: stalled, work: work) }
+            simulator.jobDuration = 0
             work()
-            world.jobDuration = nil
+            simulator.jobDuration = nil
         }
     }
 }
 
 struct VirtualClock: Clock {
-    let world: World
-    var life: ProcessLifetime?
+    let simulator: Simulator
+    var lifetime: ProcessLifetime?
 
-    var now: Instant { Instant(nanoseconds: world.now + (life?.uptime ?? 0)) }
+    var now: Instant { Instant(nanoseconds: simulator.now + (lifetime?.uptime ?? 0)) }
     /// 2026-01-01, what has passed since, and how far the clock has jumped.
     var wallClock: Timestamp {
-        let jump = world.wallClockJump + (life?.wallClockJump ?? 0)
-        return Timestamp(milliseconds: 1_767_225_600_000 + world.now / 1_000_000 + jump)
+        let jump = simulator.wallClockJump + (lifetime?.wallClockJump ?? 0)
+        return Timestamp(milliseconds: 1_767_225_600_000 + simulator.now / 1_000_000 + jump)
     }
 }
 
 struct VirtualRandom: RandomSource {
-    let world: World
+    let simulator: Simulator
 
-    func next() -> UInt64 { world.next() }
+    func next() -> UInt64 { simulator.next() }
 }

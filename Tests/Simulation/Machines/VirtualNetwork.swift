@@ -1,111 +1,117 @@
-// A network of streams: bytes arrive in order, late, and cut into other chunks than they were sent in; a connection may
-// break at any time, and breaks when the process at its other end dies. The way from one machine to another may be closed
-// for a while, in one direction or both: what is sent meanwhile arrives afterwards, as by retransmission, and nobody connects.
-// A machine's ways may be slow. So a request or its answer is lost with its connection, is doubled by who sends it again, and
-// arrives behind later ones that went over another connection.
+// A simulated TCP network. Bytes arrive in order, delayed and split into random chunks. A connection may break at any
+// time, and breaks when its peer dies.
+//
+// A route between machines may be slow, or blocked in either direction: new connections then fail, and sent data
+// arrives afterward, as if retransmitted. Requests and responses can therefore be lost, duplicated by retries, and
+// reordered across connections.
 
 import Basics
 import Bytes
 import Environment
 
-/// All listening sockets and connections of a world.
+/// All listening sockets and connections of a simulation.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class VirtualInternet: @unchecked Sendable {
-    let world: World
+    let simulator: Simulator
     fileprivate var listeners: [SocketAddress: VirtualListener] = [:]
     fileprivate var open: [VirtualTransport] = []
     /// Percent of chunks at which a connection breaks.
     var breakChance = 0
-    /// Until when nothing goes from one machine to another.
-    private var closedWays: [Way: Int64] = [:]
+    /// The time until which each route is blocked.
+    private var blockedRoutes: [Route: Int64] = [:]
 
-    /// Bytes a second that a machine can send, and receive; nil for any number. With a limit, delays come from the queues of these links and
-    /// from up to 2 ms on the way, and no longer from rare accidents.
+    /// Each machine's bandwidth per direction in bytes per second, or nil if unlimited. With a limit, latency is link
+    /// queueing plus up to 2 ms, without random spikes.
     var linkRate: Int?
-    /// When the links of the machines have passed on what they have got so far.
+    /// When each machine's link queue will be empty.
     private var sendingUntil: [String: Int64] = [:]
     private var receivingUntil: [String: Int64] = [:]
 
     /// When `count` bytes that are sent now have passed the links of both machines.
-    fileprivate func passage(of count: Int, from: String, to: String, rate: Int) -> Int64 {
+    fileprivate func transferEnd(of count: Int, from: String, to: String, rate: Int) -> Int64 {
         let time = Int64(count) * 1_000_000_000 / Int64(rate)
-        sendingUntil[from] = max(sendingUntil[from] ?? 0, world.now) + time
-        receivingUntil[to] = max(receivingUntil[to] ?? 0, world.now) + time
+        sendingUntil[from] = max(sendingUntil[from] ?? 0, simulator.now) + time
+        receivingUntil[to] = max(receivingUntil[to] ?? 0, simulator.now) + time
         return max(sendingUntil[from] ?? 0, receivingUntil[to] ?? 0)
     }
 
-    /// Machines without power: nobody refuses a connection there.
+    /// Machines without power. Connection attempts time out instead of being refused.
     fileprivate var silentMachines: Set<String> = []
 
-    private struct Way: Hashable {
+    private struct Route: Hashable {
         var from: String
         var to: String
     }
 
-    init(_ world: World) { self.world = world }
+    init(_ simulator: Simulator) { self.simulator = simulator }
 
-    /// Breaks all connections of a dead process, and forgets where it listened. A machine without power tells nobody: the
-    /// others learn it when what they sent stays without an answer.
-    func died(_ life: ProcessLifetime, isSilent: Bool = false) {
-        listeners = listeners.filter { $0.value.life !== life }
-        if isSilent { silentMachines.insert(life.machine) }
-        for transport in open where transport.life === life {
-            transport.peer?.breakOff(after: isSilent ? world.delay(upTo: 8_000_000) : 0)
+    /// Closes a dead process's listeners and connections. With `isSilent` (power loss), peers notice only after a
+    /// delay.
+    func died(_ lifetime: ProcessLifetime, isSilent: Bool = false) {
+        listeners = listeners.filter { $0.value.lifetime !== lifetime }
+        if isSilent { silentMachines.insert(lifetime.machine) }
+        for transport in open where transport.lifetime === lifetime {
+            transport.peer?.breakOff(after: isSilent ? simulator.delay(upTo: 8_000_000) : 0)
         }
-        open.removeAll { $0.life === life }
+        open.removeAll { $0.lifetime === lifetime }
     }
 
-    /// Closes the way between two machines for `duration` nanoseconds; one direction only, or both.
+    /// Blocks traffic in one direction for `duration` nanoseconds.
     func close(from: String, to: String, for duration: Int64) {
-        let way = Way(from: from, to: to)
-        closedWays[way] = max(closedWays[way] ?? 0, world.now + duration)
+        let route = Route(from: from, to: to)
+        blockedRoutes[route] = max(blockedRoutes[route] ?? 0, simulator.now + duration)
     }
 
-    /// All ways are open again, and fast.
-    func openWays() {
-        closedWays = [:]
+    /// Clears partitions, slowdowns and random disconnects.
+    func heal() {
+        blockedRoutes = [:]
         slowMachines = [:]
-        slowAnswers = [:]
+        slowResponses = [:]
         breakChance = 0
     }
 
     /// Makes all that `machine` sends or is sent late by up to `delay` microseconds, for `duration` nanoseconds.
     func slow(_ machine: String, by delay: Int, for duration: Int64) {
-        slowMachines[machine] = (world.now + duration, delay)
+        slowMachines[machine] = (simulator.now + duration, delay)
     }
 
-    /// Makes the answers of one machine to another late by up to `delay` microseconds, for `duration` nanoseconds. What the first one
-    /// sends over connections that it has opened itself overtakes them.
-    func slowAnswers(from: String, to: String, by delay: Int, for duration: Int64) {
-        slowAnswers[Way(from: from, to: to)] = (world.now + duration, delay)
+    /// Delays one machine's responses to another by up to `delay` microseconds, for `duration` nanoseconds. Its own
+    /// requests can overtake them.
+    func slowResponses(from: String, to: String, by delay: Int, for duration: Int64) {
+        slowResponses[Route(from: from, to: to)] = (simulator.now + duration, delay)
     }
 
     private var slowMachines: [String: (until: Int64, delay: Int)] = [:]
-    private var slowAnswers: [Way: (until: Int64, delay: Int)] = [:]
+    private var slowResponses: [Route: (until: Int64, delay: Int)] = [:]
 
-    fileprivate func lateness(from: ProcessLifetime, to: ProcessLifetime, isAnswer: Bool) -> Int64 {
-        guard !slowMachines.isEmpty || !slowAnswers.isEmpty else { return 0 }
-        let answers = isAnswer ? slowAnswers[Way(from: from.machine, to: to.machine)] : nil
-        return [slowMachines[from.machine], slowMachines[to.machine], answers].reduce(0) { sum, slow in
-            guard let slow, slow.until > world.now else { return sum }
-            return sum + world.delay(upTo: slow.delay)
+    fileprivate func extraLatency(from: ProcessLifetime, to: ProcessLifetime, isResponse: Bool) -> Int64 {
+        guard !slowMachines.isEmpty || !slowResponses.isEmpty else { return 0 }
+        let responses = isResponse ? slowResponses[Route(from: from.machine, to: to.machine)] : nil
+        return [slowMachines[from.machine], slowMachines[to.machine], responses].reduce(0) { sum, slow in
+            guard let slow, slow.until > simulator.now else { return sum }
+            return sum + simulator.delay(upTo: slow.delay)
         }
     }
 
-    /// When the way is open; a moment that has passed if it is.
-    fileprivate func opens(from: ProcessLifetime, to: ProcessLifetime) -> Int64 { opens(from: from.machine, to: to.machine) }
+    /// When the route is unblocked; a past time if it is open.
+    fileprivate func opens(from: ProcessLifetime, to: ProcessLifetime) -> Int64 {
+        opens(from: from.machine, to: to.machine)
+    }
 
-    private func opens(from: String, to: String) -> Int64 { closedWays.isEmpty ? 0 : closedWays[Way(from: from, to: to)] ?? 0 }
+    private func opens(from: String, to: String) -> Int64 {
+        blockedRoutes.isEmpty ? 0 : blockedRoutes[Route(from: from, to: to)] ?? 0
+    }
 
     /// Whether packets get from one machine to another and back.
     fileprivate func connects(_ one: String, _ other: String) -> Bool {
-        max(opens(from: one, to: other), opens(from: other, to: one)) <= world.now && !silentMachines.contains(other)
+        max(opens(from: one, to: other), opens(from: other, to: one)) <= simulator.now
+            && !silentMachines.contains(other)
     }
 
     /// Breaks all connections of a living process.
-    func cut(_ life: ProcessLifetime) {
-        for transport in open where transport.life === life { transport.breakOff() }
+    func dropConnections(_ lifetime: ProcessLifetime) {
+        for transport in open where transport.lifetime === lifetime { transport.breakOff() }
     }
 }
 
@@ -113,14 +119,14 @@ final class VirtualInternet: @unchecked Sendable {
 struct VirtualNetwork: Network {
     let internet: VirtualInternet
     let loops: [VirtualLoop]
-    let life: ProcessLifetime
+    let lifetime: ProcessLifetime
 
     func listen(
         _ address: SocketAddress, accept: @escaping @Sendable (any Transport) -> Void
     ) throws(NetworkError) -> any ListeningSocket {
-        guard internet.listeners[address] == nil else { throw NetworkError(.addressInUse, "listen") }
-        let listener = VirtualListener(address, internet, loops, life, accept)
-        internet.silentMachines.remove(life.machine)
+        guard internet.listeners[address] == nil else { throw NetworkError(.addressInUse, operation: "listen") }
+        let listener = VirtualListener(address, internet: internet, loops: loops, lifetime: lifetime, accept: accept)
+        internet.silentMachines.remove(lifetime.machine)
         internet.listeners[address] = listener
         return listener
     }
@@ -130,49 +136,49 @@ struct VirtualNetwork: Network {
         completion: @escaping (Result<any Transport, NetworkError>) -> Void
     ) {
         guard let local = loops.first(where: { $0 === loop }) else { preconditionFailure("a loop of this process") }
-        let delay = internet.world.delay(upTo: 2000) + 1000
+        let delay = internet.simulator.delay(upTo: 2000) + 1000
         local.enter(after: delay) {
             let listener = internet.listeners[address]
-            guard internet.connects(life.machine, listener?.life.machine ?? address.host) else {
-                local.enter(after: internet.world.delay(upTo: 3_000_000)) {
-                    completion(.failure(NetworkError(.timedOut, "connect")))
+            guard internet.connects(lifetime.machine, listener?.lifetime.machine ?? address.host) else {
+                local.enter(after: internet.simulator.delay(upTo: 3_000_000)) {
+                    completion(.failure(NetworkError(.timedOut, operation: "connect")))
                 }
                 return
             }
-            guard let listener else { return completion(.failure(NetworkError(.refused, "connect"))) }
-            let near = VirtualTransport(local, internet, life)
-            let far = VirtualTransport(listener.pick(), internet, listener.life)
+            guard let listener else { return completion(.failure(NetworkError(.refused, operation: "connect"))) }
+            let near = VirtualTransport(local, internet: internet, lifetime: lifetime)
+            let far = VirtualTransport(listener.pick(), internet: internet, lifetime: listener.lifetime)
             near.isOutgoing = true
             near.peer = far
             far.peer = near
             internet.open += [near, far]
             let accept = listener.accept
-            far.virtualLoop.enter(after: internet.world.delay(upTo: 100)) { accept(far) }
+            far.virtualLoop.enter(after: internet.simulator.delay(upTo: 100)) { accept(far) }
             completion(.success(near))
         }
     }
 }
 
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class VirtualListener: ListeningSocket, @unchecked Sendable {
     let address: SocketAddress
-    let life: ProcessLifetime
+    let lifetime: ProcessLifetime
     let accept: @Sendable (any Transport) -> Void
     private let internet: VirtualInternet
     private let loops: [VirtualLoop]
 
     init(
-        _ address: SocketAddress, _ internet: VirtualInternet, _ loops: [VirtualLoop], _ life: ProcessLifetime,
-        _ accept: @escaping @Sendable (any Transport) -> Void
+        _ address: SocketAddress, internet: VirtualInternet, loops: [VirtualLoop], lifetime: ProcessLifetime,
+        accept: @escaping @Sendable (any Transport) -> Void
     ) {
         self.address = address
         self.internet = internet
         self.loops = loops
-        self.life = life
+        self.lifetime = lifetime
         self.accept = accept
     }
 
-    func pick() -> VirtualLoop { loops[internet.world.number(in: 0...loops.count - 1)] }
+    func pick() -> VirtualLoop { loops[internet.simulator.number(in: 0...loops.count - 1)] }
 
     func close() { internet.listeners[address] = nil }
 }
@@ -180,7 +186,7 @@ final class VirtualListener: ListeningSocket, @unchecked Sendable {
 /// One end of a connection.
 final class VirtualTransport: Transport {
     let virtualLoop: VirtualLoop
-    let life: ProcessLifetime
+    let lifetime: ProcessLifetime
     private let internet: VirtualInternet
     var peer: VirtualTransport?
     private var handler: (any TransportHandler)?
@@ -191,7 +197,7 @@ final class VirtualTransport: Transport {
     private var isBroken = false
     /// It was opened from this end.
     var isOutgoing = false
-    /// What has not arrived never does.
+    /// Data still in flight is discarded.
     private var isDropped = false
     private var lastArrival: Int64 = 0
     /// Bytes that its handler has got.
@@ -202,10 +208,10 @@ final class VirtualTransport: Transport {
     let remoteAddress = SocketAddress(host: "10.0.0.2", port: 2)
     var unsentCount: Int { 0 }
 
-    init(_ loop: VirtualLoop, _ internet: VirtualInternet, _ life: ProcessLifetime) {
+    init(_ loop: VirtualLoop, internet: VirtualInternet, lifetime: ProcessLifetime) {
         virtualLoop = loop
         self.internet = internet
-        self.life = life
+        self.lifetime = lifetime
     }
 
     func start(_ handler: any TransportHandler) {
@@ -221,17 +227,17 @@ final class VirtualTransport: Transport {
         var bytes: [UInt8] = []
         for piece in pieces { bytes += VirtualTransport.content(piece) }
         while !bytes.isEmpty {
-            let count = internet.world.number(in: 1...max(1, min(bytes.count, 4000)))
+            let count = internet.simulator.number(in: 1...max(1, min(bytes.count, 4000)))
             let chunk = Array(bytes.prefix(count))
             bytes.removeFirst(count)
-            if internet.breakChance > 0, internet.world.chance(internet.breakChance) { return breakOff() }
+            if internet.breakChance > 0, internet.simulator.chance(internet.breakChance) { return breakOff() }
             transmit(count) { [self] in
                 if !isDropped { peer.arrived(chunk) }
             }
         }
     }
 
-    /// Whether a file's part of the answer can be read; if not, the connection is at its end.
+    /// Whether a file region is readable. If not, the connection breaks.
     private static func canBeSent(_ piece: Outgoing) -> Bool {
         guard case .file(let region) = piece, let file = region.source as? VirtualFile else { return true }
         return file.canBeSent
@@ -247,18 +253,23 @@ final class VirtualTransport: Transport {
     }
 
     /// Runs `action` at the other end, in the order of sending.
-    private func transmit(_ count: Int = 0, _ action: @escaping () -> Void) {
+    private func transmit(_ count: Int = 0, action: @escaping () -> Void) {
         guard let peer else { return }
-        let world = internet.world
+        let simulator = internet.simulator
         if let rate = internet.linkRate {
-            let passed = internet.passage(of: count, from: life.machine, to: peer.life.machine, rate: rate)
-            lastArrival = max(lastArrival, passed + 50_000 + world.delay(upTo: 2000))
+            let passed = internet.transferEnd(of: count, from: lifetime.machine, to: peer.lifetime.machine, rate: rate)
+            lastArrival = max(lastArrival, passed + 50_000 + simulator.delay(upTo: 2000))
         } else {
-            lastArrival = max(lastArrival, world.now + 50_000 + world.delay(upTo: world.chance(5) ? 50_000 : 500))
+            lastArrival = max(
+                lastArrival, simulator.now + 50_000 + simulator.delay(upTo: simulator.chance(5) ? 50_000 : 500))
         }
-        lastArrival = max(lastArrival, world.now + internet.lateness(from: life, to: peer.life, isAnswer: !isOutgoing))
-        lastArrival = max(lastArrival, life.silentUntil, peer.life.silentUntil, internet.opens(from: life, to: peer.life))
-        peer.virtualLoop.enter(after: lastArrival - world.now, action)
+        lastArrival = max(
+            lastArrival,
+            simulator.now + internet.extraLatency(from: lifetime, to: peer.lifetime, isResponse: !isOutgoing))
+        lastArrival = max(
+            lastArrival, lifetime.silentUntil, peer.lifetime.silentUntil,
+            internet.opens(from: lifetime, to: peer.lifetime))
+        peer.virtualLoop.enter(after: lastArrival - simulator.now, action: action)
     }
 
     private func arrived(_ chunk: [UInt8]) {
@@ -270,7 +281,7 @@ final class VirtualTransport: Transport {
     private func deliverWaiting() {
         while isReading, !isClosed, let handler, !waiting.isEmpty {
             let chunk = waiting.removeFirst()
-            if let target = handler.receiveTarget(), internet.world.chance(50) {
+            if let target = handler.receiveTarget(), internet.simulator.chance(50) {
                 let count = min(target.capacity, chunk.count)
                 if count < chunk.count { waiting.insert(Array(chunk.dropFirst(count)), at: 0) }
                 target.memory.copy(ByteSlice(Array(chunk.prefix(count))), to: target.offset)
@@ -308,9 +319,9 @@ final class VirtualTransport: Transport {
     func breakOff(after delay: Int64 = 0) {
         isBroken = true
         let peer = peer
-        virtualLoop.enter(after: delay) { self.end(.failed(NetworkError(.reset, "recv"))) }
-        peer?.virtualLoop.enter(after: delay + internet.world.delay(upTo: 1000)) {
-            peer?.end(.failed(NetworkError(.reset, "recv")))
+        virtualLoop.enter(after: delay) { self.end(.failed(NetworkError(.reset, operation: "recv"))) }
+        peer?.virtualLoop.enter(after: delay + internet.simulator.delay(upTo: 1000)) {
+            peer?.end(.failed(NetworkError(.reset, operation: "recv")))
         }
     }
 

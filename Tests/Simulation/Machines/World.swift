@@ -1,16 +1,16 @@
-// A simulated world: events in the order of a virtual clock, chosen by a seed. One seed gives one history, on every
-// machine and in every process.
+// A deterministic discrete-event simulator with a virtual clock. A seed produces the same run on every machine and in
+// every process.
 //
-// Everything runs on the thread that calls `run`. Each callback, each step given to `proceed`, each message, each pool
-// job and each arrival of bytes is an event of its own, so that other loops come in between as threads would.
+// Everything runs on the thread that calls `run`. Each callback, step, message, pool job and network arrival is a
+// separate event, so event loops interleave as threads would.
 
 import Basics
 
-/// Time, chance and the queue of events.
+/// The virtual clock, random source and event queue.
 ///
-/// Proof of `@unchecked Sendable`: a world and all that belongs to it is used on one thread only.
-final class World: @unchecked Sendable {
-    /// What is to be done stands apart: an event that moves in the heap is three numbers.
+/// Proof of `@unchecked Sendable`: a simulator and everything in it is used on one thread only.
+final class Simulator: @unchecked Sendable {
+    /// Closures are stored in `actions`, so that heap operations move only three integers.
     private struct Event {
         var at: Int64
         var order: UInt64
@@ -24,18 +24,18 @@ final class World: @unchecked Sendable {
     private var nextOrder: UInt64 = 0
     private(set) var now: Int64 = 0
     /// Microseconds that a job of a pool may wait: a slow disk, or a busy machine.
-    var poolDelayMax = 3000
+    var maxPoolDelay = 3000
     /// How far the wall clock has jumped from the time that has passed, in milliseconds.
     var wallClockJump: Int64 = 0
     private(set) var random: SeededRandom
     private(set) var eventCount = 0
-    /// One line per event that is worth a line.
+    /// The lines recorded by `addTrace`.
     private(set) var trace: [String] = []
     private(set) var traceHash: UInt64 = 0xcbf2_9ce4_8422_2325
 
     /// The loop whose event runs now.
     var running: VirtualLoop?
-    /// How long the job of a pool that runs now takes, in nanoseconds: what it tells others comes so much later. Nil: none runs.
+    /// The duration of the running pool job in nanoseconds, which delays the messages that it posts. Nil outside a job.
     var jobDuration: Int64?
     let seed: UInt64
 
@@ -53,7 +53,7 @@ final class World: @unchecked Sendable {
     func delay(upTo microseconds: Int) -> Int64 { Int64(number(in: 0...microseconds)) * 1000 }
 
     /// Runs `action` after `delay` nanoseconds.
-    func after(_ delay: Int64, _ action: @escaping () -> Void) {
+    func after(_ delay: Int64, action: @escaping () -> Void) {
         let slot = freeSlots.popLast() ?? actions.count
         if slot == actions.count { actions.append(action) } else { actions[slot] = action }
         heap.append(Event(at: now + max(0, delay), order: nextOrder, slot: slot))
@@ -84,13 +84,13 @@ final class World: @unchecked Sendable {
         }
     }
 
-    /// Runs events until `isDone` says so, nothing is left, or the virtual time or the count of events is up.
-    /// Answers whether it was done.
-    func run(seconds: Int64, eventsMax: Int = 2_000_000, until isDone: () -> Bool) -> Bool {
+    /// Runs events until `isDone` returns true, the queue is empty, or the time or event limit is reached. Returns
+    /// whether `isDone` was satisfied.
+    func run(seconds: Int64, maxEvents: Int = 2_000_000, until isDone: () -> Bool) -> Bool {
         let end = now + seconds * 1_000_000_000
-        var left = eventsMax
+        var left = maxEvents
         while !isDone() {
-            // What is later than the end keeps its place.
+            // Events after the time limit stay queued.
             guard left > 0, let next = heap.first, next.at <= end, let event = pop() else { return false }
             left -= 1
             now = event.at
@@ -103,12 +103,12 @@ final class World: @unchecked Sendable {
         return true
     }
 
-    /// Whether lines are printed as they come, so that a world that ends the process has told its story.
-    private static let tellsAtOnce = CommandLine.arguments.contains("--trace")
+    /// Prints trace lines immediately, so that they survive a crash of the test process.
+    private static let printsTrace = CommandLine.arguments.contains("--trace")
 
     func addTrace(_ text: @autoclosure () -> String) {
         let line = "\(now / 1000) \(text())"
-        if World.tellsAtOnce { print(line) } else { trace.append(line) }
+        if Simulator.printsTrace { print(line) } else { trace.append(line) }
         for byte in line.utf8 { traceHash = (traceHash ^ UInt64(byte)) &* 0x0000_0100_0000_01b3 }
     }
 }

@@ -1,4 +1,4 @@
-// One replica in a world of quorums: its disk, which remembers only what was synced, and the quorum that stands on it.
+// One Raft replica of `QuorumScenario`: a `Quorum` state machine and a model disk that can lose unsynced entries.
 
 import Basics
 import Raft
@@ -26,9 +26,9 @@ struct QuorumReplica {
     var quorum: Quorum?
     var incarnation = 0
     var isLeading = false
-    var works: [Quorum.Effect] = []
+    var pendingDiskEffects: [Quorum.Effect] = []
     var isSyncing = false
-    /// Counts the cuts: a sync of what is gone says nothing of what came instead.
+    /// Incremented by truncation, to invalidate syncs of the removed entries.
     var syncRound = 0
     var wake: Instant?
 
@@ -65,20 +65,20 @@ struct QuorumReplica {
         return history
     }
 
-    /// The process begins with what the disk holds.
+    /// Starts the process from the state on disk.
     mutating func start(_ settings: QuorumSettings, seed: UInt64) {
         syncedCount = entries.count
         incarnation += 1
         isLeading = false
         isSyncing = false
-        works = []
+        pendingDiskEffects = []
         wake = nil
         quorum = Quorum(
             local: key, voters: history, state: state, log: outline, committed: snapshot?.end ?? .zero,
             settings: settings, seed: seed)
     }
 
-    /// The process ends; of what was not synced, `survivors` entries are found again.
+    /// Kills the process, keeping up to `survivors` unsynced entries.
     mutating func kill(survivors: Int) {
         quorum = nil
         entries.removeLast(entries.count - min(entries.count, syncedCount + survivors))
@@ -91,7 +91,7 @@ struct QuorumReplica {
         isSyncing = false
     }
 
-    /// Lets go of what is below `offset`, which is committed.
+    /// Replaces the committed entries below `offset` with a snapshot.
     mutating func makeSnapshot(at offset: Offset) {
         let count = Int(offset - base)
         guard count > 0, count <= syncedCount else { return }

@@ -1,18 +1,22 @@
-// A world of one to seven voters and some observers with a network that loses, doubles, delays and reorders messages and disks
-// that forget, all by one seed, and an oracle that holds what must be true: one leader in an epoch (I3), what was committed
-// stays and is the same everywhere (I1), logs that agree on an entry agree on all before it (I2), and a high watermark never
-// falls (I4). Who is cut off from all others raises no epoch (KIP-996), and does not lead for long (KIP-595).
-// A fetch claims no entry that a loss of power would take: the leader commits by these claims (KIP-595).
+// Simulates the Raft state machines of one to seven voters and some observers. The network drops, duplicates, delays
+// and reorders messages, and disks lose unsynced data. Invariants:
+//
+// - I1: Committed entries are permanent and identical everywhere.
+// - I2: Logs that agree on an entry agree on all earlier ones.
+// - I3: An epoch has one leader.
+// - I4: A high watermark never decreases.
+// - An isolated replica does not raise its epoch (KIP-996), and soon resigns if it leads (KIP-595).
+// - A fetch offset covers only synced entries, because the leader commits based on it (KIP-595).
 
 package import Basics
 import Raft
 
-package struct QuorumWorld {
+package struct QuorumScenario {
     package struct Faults {
         package var lossPercent = 0
         package var duplicatePercent = 0
-        package var delayMax: Duration = .milliseconds(20)
-        package var syncMax: Duration = .milliseconds(30)
+        package var maxDelay: Duration = .milliseconds(20)
+        package var maxSync: Duration = .milliseconds(30)
         package var kills = false
         package var partitions = false
         package var changes = false
@@ -23,7 +27,7 @@ package struct QuorumWorld {
 
     private enum Event {
         case wake(Int, incarnation: Int)
-        case worked(Int, incarnation: Int)
+        case diskWorkDone(Int, incarnation: Int)
         case synced(Int, incarnation: Int, round: Int, count: Int)
         case request(QuorumRequest, from: Int, incarnation: Int, to: Int, id: UInt64)
         case response(QuorumResponse, [QuorumEntry], VoterSet?, to: Int, incarnation: Int, id: UInt64)
@@ -31,10 +35,10 @@ package struct QuorumWorld {
         case propose
         case injectFault
         case restart(Int)
-        case strike(Int, incarnation: Int)
+        case killDuringVote(Int, incarnation: Int)
     }
 
-    private struct Asked {
+    private struct PendingRequest {
         var from: Int
         var incarnation: Int
         var id: UInt64
@@ -51,7 +55,7 @@ package struct QuorumWorld {
     private(set) var committed: [QuorumEntry] = []
     package var committedCount: Int { committed.count }
     package private(set) var violations: [String] = []
-    /// One line per event that is worth a line.
+    /// One line per notable event.
     package private(set) var trace: [String] = []
     package private(set) var eventCount = 0
     package private(set) var elections = 0
@@ -61,8 +65,8 @@ package struct QuorumWorld {
     private var votersAt: [VoterSet] = []
     private var leaders: [LeaderEpoch: NodeId] = [:]
     private var events: [Timed] = []
-    private var asked: [UInt64: Asked] = [:]
-    private var answered: Set<UInt64> = []
+    private var pending: [UInt64: PendingRequest] = [:]
+    private var completed: Set<UInt64> = []
     private var nextToken: UInt64 = 1
     private var nextValue: UInt64 = 1
     private var cut: Set<Int> = []
@@ -87,22 +91,23 @@ package struct QuorumWorld {
         firstVoters = voters
         replicas = keys.map { QuorumReplica(key: $0, voters: voters) }
         for index in replicas.indices { start(index) }
-        after(.milliseconds(100), .propose)
-        after(.milliseconds(500), .injectFault)
+        after(.milliseconds(100), event: .propose)
+        after(.milliseconds(500), event: .injectFault)
     }
 
-    private mutating func note(_ text: String) { trace.append("\(now.nanoseconds / 1000) \(text)") }
+    private mutating func addTrace(_ text: String) { trace.append("\(now.nanoseconds / 1000) \(text)") }
 
-    package mutating func violate(_ text: String) {
-        note("VIOLATION \(text)")
+    package mutating func recordViolation(_ text: String) {
+        addTrace("VIOLATION \(text)")
         violations.append(text)
     }
 
     // MARK: Time
 
-    private mutating func after(_ delay: Duration, _ event: Event) {
+    private mutating func after(_ delay: Duration, event: Event) {
         let timed = Timed(at: now + delay, event: event)
-        var (low, high) = (0, events.count)
+        var low = 0
+        var high = events.count
         while low < high {
             let middle = (low + high) / 2
             // The earliest is last.
@@ -113,7 +118,7 @@ package struct QuorumWorld {
 
     private mutating func chance(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &random) < percent }
 
-    private mutating func within(_ most: Duration) -> Duration {
+    private mutating func randomDelay(_ most: Duration) -> Duration {
         .nanoseconds(Int64.random(in: 1...max(most.wholeNanoseconds, 1), using: &random))
     }
 
@@ -131,7 +136,7 @@ package struct QuorumWorld {
     /// Ends all faults; nobody stays down or cut off.
     package mutating func heal() {
         faults = Faults()
-        note("HEAL")
+        addTrace("HEAL")
         cut = []
         oneWay = nil
         aloneSince = [:]
@@ -143,56 +148,61 @@ package struct QuorumWorld {
     private mutating func handle(_ event: Event) {
         switch event {
         case .wake(let index, let incarnation):
-            step(index, incarnation) { quorum, now in quorum.tick(now: now) }
-        case .worked(let index, let incarnation): worked(index, incarnation)
+            step(index, incarnation: incarnation) { quorum, now in quorum.tick(now: now) }
+        case .diskWorkDone(let index, let incarnation): diskWorkDone(index, incarnation: incarnation)
         case .synced(let index, let incarnation, let round, let count):
-            if replicas[index].syncRound == round { synced(index, incarnation, count) }
+            if replicas[index].syncRound == round { synced(index, incarnation: incarnation, count: count) }
         case .request(let request, let from, let incarnation, let to, let id):
-            guard isConnected(from, to), replicas[to].quorum != nil else { return }
+            guard isConnected(from, to: to), replicas[to].quorum != nil else { return }
             let token = nextToken
             nextToken += 1
-            asked[token] = Asked(from: from, incarnation: incarnation, id: id, by: to)
-            step(to, replicas[to].incarnation) { quorum, now in quorum.receive(request, token: token, now: now) }
+            pending[token] = PendingRequest(from: from, incarnation: incarnation, id: id, by: to)
+            step(to, incarnation: replicas[to].incarnation) { quorum, now in
+                quorum.receive(request, token: token, now: now)
+            }
         case .response(let response, let entries, let voters, let to, let incarnation, let id):
-            guard answered.insert(UInt64(to) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
+            guard completed.insert(UInt64(to) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
             var violation: String?
-            step(to, incarnation, entries, voters) { quorum, now in
+            step(to, incarnation: incarnation, entries: entries, voters: voters) { quorum, now in
                 // Martlet's followers ignore a lower high watermark, but Apache Kafka's crash.
                 if case .entries(_, let sent) = response.body, response.epoch == quorum.state.epoch, sent >= .zero,
                     sent < quorum.highWatermark
                 {
-                    violation = "the leader moved the high watermark of replica \(to) from \(quorum.highWatermark) back to \(sent)"
+                    violation =
+                        "the leader moved the high watermark of replica \(to) from \(quorum.highWatermark) back to \(sent)"
                 }
                 return quorum.receive(response, to: id, now: now)
             }
-            if let violation { violate(violation) }
+            if let violation { recordViolation(violation) }
         case .timeout(let index, let incarnation, let id):
-            guard answered.insert(UInt64(index) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
-            step(index, incarnation) { quorum, now in quorum.failed(id, now: now) }
+            guard completed.insert(UInt64(index) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
+            step(index, incarnation: incarnation) { quorum, now in quorum.failed(id, now: now) }
         case .propose: propose()
         case .injectFault: injectFault()
         case .restart(let index): if replicas[index].quorum == nil { start(index) }
-        case .strike(let index, let incarnation): if replicas[index].incarnation == incarnation { strike(index) }
+        case .killDuringVote(let index, let incarnation):
+            if replicas[index].incarnation == incarnation { killDuringVote(index) }
         }
     }
 
     private mutating func start(_ index: Int) {
-        note("START \(replicas[index].key.id)")
+        addTrace("START \(replicas[index].key.id)")
         replicas[index].start(settings, seed: random.next())
-        step(index, replicas[index].incarnation) { quorum, now in quorum.start(now: now) }
+        step(index, incarnation: replicas[index].incarnation) { quorum, now in quorum.start(now: now) }
     }
 
     private mutating func step(
-        _ index: Int, _ incarnation: Int, _ entries: [QuorumEntry] = [], _ voters: VoterSet? = nil,
-        _ body: (inout Quorum, Instant) -> [Quorum.Effect]
+        _ index: Int, incarnation: Int, entries: [QuorumEntry] = [], voters: VoterSet? = nil,
+        body: (inout Quorum, Instant) -> [Quorum.Effect]
     ) {
         guard replicas[index].incarnation == incarnation, var quorum = replicas[index].quorum else { return }
-        let (before, epoch) = (quorum.highWatermark, quorum.epoch)
+        let before = quorum.highWatermark
+        let epoch = quorum.epoch
         let effects = body(&quorum, now)
-        if quorum.highWatermark < before { violate("I4 the high watermark of \(index) fell") }
-        checkAlone(index, quorum, epoch)
+        if quorum.highWatermark < before { recordViolation("I4 the high watermark of \(index) fell") }
+        checkAlone(index, quorum: quorum, epoch: epoch)
         replicas[index].quorum = quorum
-        for effect in effects { carryOut(effect, index, entries, voters) }
+        for effect in effects { perform(effect, index: index, entries: entries, voters: voters) }
         wake(index)
     }
 
@@ -201,34 +211,35 @@ package struct QuorumWorld {
         let at = max(deadline, now + .microseconds(1))
         if let planned = replicas[index].wake, planned <= at, planned > now { return }
         replicas[index].wake = at
-        after(at - now, .wake(index, incarnation: replicas[index].incarnation))
+        after(at - now, event: .wake(index, incarnation: replicas[index].incarnation))
     }
 
     // MARK: Effects
 
-    private mutating func carryOut(_ effect: Quorum.Effect, _ index: Int, _ entries: [QuorumEntry], _ voters: VoterSet?) {
+    private mutating func perform(_ effect: Quorum.Effect, index: Int, entries: [QuorumEntry], voters: VoterSet?) {
         let incarnation = replicas[index].incarnation
         switch effect {
-        case .persist, .truncate, .storePiece, .install:
+        case .persist, .truncate, .storeSnapshotChunk, .install:
             if case .install = effect { snapshotVoters[index] = voters }
             if case .persist = effect, faults.kills, chance(5) {
-                after(within(faults.syncMax), .strike(index, incarnation: incarnation))
+                after(randomDelay(faults.maxSync), event: .killDuringVote(index, incarnation: incarnation))
             }
-            replicas[index].works.append(effect)
-            guard replicas[index].works.count == 1 else { return }
-            after(within(faults.syncMax), .worked(index, incarnation: incarnation))
+            replicas[index].pendingDiskEffects.append(effect)
+            guard replicas[index].pendingDiskEffects.count == 1 else { return }
+            after(randomDelay(faults.maxSync), event: .diskWorkDone(index, incarnation: incarnation))
         case .send(let request, let destination, let id):
-            checkClaim(request, index)
-            send(request, destination, id, index)
-        case .respond(let response, let token): reply(response, [], nil, token)
+            checkFetchOffset(request, index: index)
+            send(request, destination: destination, id: id, from: index)
+        case .respond(let response, let token): reply(response, entries: [], voters: nil, token: token)
         case .serve(var response, let from, let token):
-            // Seldom all of it: who has what former leaders left does not have this leader's own yet.
+            // Serve few entries, so that a follower may have earlier leaders' entries without any of this leader's.
             let found = replicas[index].batches(from: from, count: Int.random(in: 1...5, using: &random))
             guard case .entries(_, let mark) = response.body else { return }
             let replica = replicas[index]
             response.body = .entries(found.map { replica.batch(at: $0) }, highWatermark: mark)
-            reply(response, found.map { replica.entries[$0] }, nil, token)
-        case .servePiece(let fetch, let response, let token): servePiece(fetch, response, token, index)
+            reply(response, entries: found.map { replica.entries[$0] }, voters: nil, token: token)
+        case .serveSnapshotChunk(let fetch, let response, let token):
+            servePiece(fetch, response: response, token: token, index: index)
         case .append:
             for entry in entries {
                 let end = replicas[index].end
@@ -236,94 +247,102 @@ package struct QuorumWorld {
                 replicas[index].entries.append(entry)
             }
             sync(index)
-        case .lead(let epoch, _): lead(epoch, index)
+        case .lead(let epoch, _): lead(epoch, index: index)
         case .stopLeading: replicas[index].isLeading = false
         case .appendVoters(let voters):
-            note("\(replicas[index].key.id) proposes the voters \(voters.voters.map { "\($0.key.id)" })")
-            append(QuorumEntry(epoch: replicas[index].quorum?.epoch ?? .none, value: 0, voters: voters), index)
+            addTrace("\(replicas[index].key.id) proposes the voters \(voters.voters.map { "\($0.key.id)" })")
+            append(QuorumEntry(epoch: replicas[index].quorum?.epoch ?? .none, value: 0, voters: voters), index: index)
         case .finishVoterChange(let error, _): if error == nil { changesDone += 1 }
-        case .commit(let offset): commit(offset, index)
-        case .fault(let reason): violate("replica \(index): \(reason)")
+        case .commit(let offset): commit(offset, index: index)
+        case .fault(let reason): recordViolation("replica \(index): \(reason)")
         }
     }
 
     private var snapshotVoters: [Int: VoterSet] = [:]
 
-    private mutating func worked(_ index: Int, _ incarnation: Int) {
+    private mutating func diskWorkDone(_ index: Int, incarnation: Int) {
         guard replicas[index].incarnation == incarnation, replicas[index].quorum != nil else { return }
-        switch replicas[index].works.removeFirst() {
+        switch replicas[index].pendingDiskEffects.removeFirst() {
         case .persist(let state): replicas[index].state = state
         case .truncate(let offset):
             truncations += 1
-            note("\(replicas[index].key.id) cuts its log at \(offset)")
+            addTrace("\(replicas[index].key.id) cuts its log at \(offset)")
             replicas[index].truncate(to: offset)
         case .install(let id):
             installs += 1
-            note("\(replicas[index].key.id) takes the snapshot at \(id.end)")
+            addTrace("\(replicas[index].key.id) takes the snapshot at \(id.end)")
             replicas[index].install(id, voters: snapshotVoters[index] ?? firstVoters)
         default: break
         }
-        if !replicas[index].works.isEmpty { after(within(faults.syncMax), .worked(index, incarnation: incarnation)) }
-        step(index, incarnation) { quorum, now in quorum.workFinished(now: now) }
+        if !replicas[index].pendingDiskEffects.isEmpty {
+            after(randomDelay(faults.maxSync), event: .diskWorkDone(index, incarnation: incarnation))
+        }
+        step(index, incarnation: incarnation) { quorum, now in quorum.workFinished(now: now) }
     }
 
     private mutating func sync(_ index: Int) {
         guard !replicas[index].isSyncing else { return }
         replicas[index].isSyncing = true
-        let (incarnation, end) = (replicas[index].incarnation, Int(replicas[index].end.rawValue))
+        let incarnation = replicas[index].incarnation
+        let end = Int(replicas[index].end.rawValue)
         let round = replicas[index].syncRound
-        after(within(faults.syncMax), .synced(index, incarnation: incarnation, round: round, count: end))
+        after(randomDelay(faults.maxSync), event: .synced(index, incarnation: incarnation, round: round, count: end))
     }
 
     /// `count`: the end of the log when the sync began.
-    private mutating func synced(_ index: Int, _ incarnation: Int, _ count: Int) {
+    private mutating func synced(_ index: Int, incarnation: Int, count: Int) {
         guard replicas[index].incarnation == incarnation, replicas[index].quorum != nil else { return }
         replicas[index].isSyncing = false
         let inLog = min(count - Int(replicas[index].base.rawValue), replicas[index].entries.count)
         replicas[index].syncedCount = max(replicas[index].syncedCount, inLog)
-        step(index, incarnation) { quorum, now in quorum.synced(upTo: Offset(Int64(count)), now: now) }
+        step(index, incarnation: incarnation) { quorum, now in quorum.synced(upTo: Offset(Int64(count)), now: now) }
         if replicas[index].syncedCount < replicas[index].entries.count { sync(index) }
     }
 
-    private mutating func lead(_ epoch: LeaderEpoch, _ index: Int) {
+    private mutating func lead(_ epoch: LeaderEpoch, index: Int) {
         elections += 1
         let id = replicas[index].key.id
-        note("\(id) leads in epoch \(epoch) from \(replicas[index].end)")
-        if let other = leaders[epoch], other != id { violate("I3 \(other) and \(id) lead in epoch \(epoch)") }
+        addTrace("\(id) leads in epoch \(epoch) from \(replicas[index].end)")
+        if let other = leaders[epoch], other != id { recordViolation("I3 \(other) and \(id) lead in epoch \(epoch)") }
         leaders[epoch] = id
         if replicas[index].end.rawValue < Int64(committed.count) {
-            violate("I1 the leader \(id) of epoch \(epoch) lacks what was committed")
+            recordViolation("I1 the leader \(id) of epoch \(epoch) lacks what was committed")
         }
         compare(index, upTo: min(replicas[index].end, Offset(Int64(committed.count))))
         replicas[index].isLeading = true
-        append(QuorumEntry(epoch: epoch, value: 0), index)
+        append(QuorumEntry(epoch: epoch, value: 0), index: index)
         if faults.partitions, chance(20) { isolate(index) }
     }
 
-    private mutating func append(_ entry: QuorumEntry, _ index: Int) {
+    private mutating func append(_ entry: QuorumEntry, index: Int) {
         guard replicas[index].quorum?.isLeader ?? false else { return }
         replicas[index].entries.append(entry)
         let batch = replicas[index].batch(at: replicas[index].entries.count - 1)
         sync(index)
-        step(index, replicas[index].incarnation) { quorum, now in quorum.appended(batch, voters: entry.voters, now: now) }
+        step(index, incarnation: replicas[index].incarnation) { quorum, now in
+            quorum.appended(batch, voters: entry.voters, now: now)
+        }
     }
 
     // MARK: Oracle
 
-    /// Who hears nobody stays in its epoch, and gives up to lead. What was on its way comes first.
-    private mutating func checkAlone(_ index: Int, _ quorum: Quorum, _ epoch: LeaderEpoch) {
+    /// Checks that an isolated replica keeps its epoch and resigns, after a grace period for messages in flight.
+    private mutating func checkAlone(_ index: Int, quorum: Quorum, epoch: LeaderEpoch) {
         guard let since = aloneSince[index], quorum.voters.voters.count > 1 else { return }
-        // An own election that was won before, and a leader's silence, end by these times.
+        // These limits allow for an election already in progress and for the leader's timeout.
         if quorum.epoch > epoch, !quorum.isLeader, quorum.role != .unattached, now - since > .seconds(1) {
-            violate("\(replicas[index].key.id) raised its epoch to \(quorum.epoch), and nobody heard it")
+            recordViolation("\(replicas[index].key.id) raised its epoch to \(quorum.epoch), and nobody heard it")
         }
-        if quorum.isLeader, now - since > .seconds(8) { violate("\(replicas[index].key.id) leads, and nobody hears it") }
+        if quorum.isLeader, now - since > .seconds(8) {
+            recordViolation("\(replicas[index].key.id) leads, and nobody hears it")
+        }
     }
 
-    private mutating func checkClaim(_ request: QuorumRequest, _ index: Int) {
+    private mutating func checkFetchOffset(_ request: QuorumRequest, index: Int) {
         let durable = replicas[index].base + Int64(replicas[index].syncedCount)
         guard case .fetch(let fetch) = request, fetch.offset > durable else { return }
-        violate("\(replicas[index].key.id) fetches from \(fetch.offset), and its log is durable below \(durable)")
+        recordViolation(
+            "\(replicas[index].key.id) fetches from \(fetch.offset), and its log is durable below \(durable)")
     }
 
     private mutating func noteAlone() {
@@ -333,10 +352,12 @@ package struct QuorumWorld {
         }
     }
 
-    private mutating func commit(_ offset: Offset, _ index: Int) {
+    private mutating func commit(_ offset: Offset, index: Int) {
         guard offset <= replicas[index].end else {
-            if replicas[index].works.contains(where: { if case .install = $0 { true } else { false } }) { return }
-            return violate("replica \(index) commits to \(offset), behind its end")
+            if replicas[index].pendingDiskEffects.contains(where: { if case .install = $0 { true } else { false } }) {
+                return
+            }
+            return recordViolation("replica \(index) commits to \(offset), behind its end")
         }
         compare(index, upTo: min(offset, Offset(Int64(committed.count))))
         for position in committed.count..<max(committed.count, Int(offset.rawValue)) {
@@ -344,7 +365,7 @@ package struct QuorumWorld {
             committed.append(entry)
             votersAt.append(entry.voters ?? votersAt.last ?? firstVoters)
         }
-        // That it is committed is what nobody else hears.
+        // Isolate the leader before any follower learns of the commit.
         if replicas[index].isLeading, faults.partitions, chance(3) { isolate(index) }
     }
 
@@ -354,7 +375,7 @@ package struct QuorumWorld {
         while position < end {
             let own = replica.entries[Int(position - replica.base)]
             if own != committed[Int(position.rawValue)] {
-                return violate("I1 replica \(index) has another entry at \(position) than was committed")
+                return recordViolation("I1 replica \(index) has another entry at \(position) than was committed")
             }
             position = position + 1
         }
@@ -368,11 +389,10 @@ package struct QuorumWorld {
                 let base = max(one.base, other.base)
                 var agrees = false
                 for position in stride(from: end.rawValue - 1, through: base.rawValue, by: -1) {
-                    let (a, b) = (
-                        one.entries[Int(position - one.base.rawValue)], other.entries[Int(position - other.base.rawValue)]
-                    )
+                    let a = one.entries[Int(position - one.base.rawValue)]
+                    let b = other.entries[Int(position - other.base.rawValue)]
                     if a.epoch == b.epoch { agrees = true }
-                    if agrees, a != b { violate("I2 \(one.key.id) and \(other.key.id) differ at \(position)") }
+                    if agrees, a != b { recordViolation("I2 \(one.key.id) and \(other.key.id) differ at \(position)") }
                 }
             }
         }
@@ -380,91 +400,99 @@ package struct QuorumWorld {
 
     // MARK: Network
 
-    private func isConnected(_ from: Int, _ to: Int) -> Bool {
+    private func isConnected(_ from: Int, to: Int) -> Bool {
         if let oneWay, oneWay == (from: from, to: to) { return false }
         return cut.contains(from) == cut.contains(to)
     }
 
-    private mutating func send(_ request: QuorumRequest, _ destination: Quorum.Destination, _ id: UInt64, _ from: Int) {
+    private mutating func send(_ request: QuorumRequest, destination: Quorum.Destination, id: UInt64, from: Int) {
         let to =
             switch destination {
             case .voter(let id): replicas.firstIndex { $0.key.id == id } ?? from
             case .bootstrap(let number): number
             }
         let incarnation = replicas[from].incarnation
-        after(.seconds(2), .timeout(from, incarnation: incarnation, id: id))
+        after(.seconds(2), event: .timeout(from, incarnation: incarnation, id: id))
         guard to != from, !chance(faults.lossPercent) else { return }
         for _ in 0..<(chance(faults.duplicatePercent) ? 2 : 1) {
-            after(within(faults.delayMax), .request(request, from: from, incarnation: incarnation, to: to, id: id))
+            after(
+                randomDelay(faults.maxDelay),
+                event: .request(request, from: from, incarnation: incarnation, to: to, id: id))
         }
     }
 
-    private mutating func reply(_ response: QuorumResponse, _ entries: [QuorumEntry], _ voters: VoterSet?, _ token: UInt64) {
-        guard let asked = asked.removeValue(forKey: token), isConnected(asked.by, asked.from), !chance(faults.lossPercent)
+    private mutating func reply(_ response: QuorumResponse, entries: [QuorumEntry], voters: VoterSet?, token: UInt64) {
+        guard let pending = pending.removeValue(forKey: token), isConnected(pending.by, to: pending.from),
+            !chance(faults.lossPercent)
         else { return }
         after(
-            within(faults.delayMax),
-            .response(response, entries, voters, to: asked.from, incarnation: asked.incarnation, id: asked.id))
+            randomDelay(faults.maxDelay),
+            event: .response(
+                response, entries, voters, to: pending.from, incarnation: pending.incarnation, id: pending.id))
     }
 
     private mutating func servePiece(
-        _ fetch: QuorumRequest.FetchSnapshot, _ response: QuorumResponse, _ token: UInt64, _ index: Int
+        _ fetch: QuorumRequest.FetchSnapshot, response: QuorumResponse, token: UInt64, index: Int
     ) {
         var response = response
         guard replicas[index].snapshot == fetch.snapshot else {
             response.error = .snapshotNotFound
-            return reply(response, [], nil, token)
+            return reply(response, entries: [], voters: nil, token: token)
         }
-        response.body = .snapshotPiece(fetch.snapshot, position: fetch.position, count: 50, size: 100)
-        reply(response, [], replicas[index].voters, token)
+        response.body = .snapshotChunk(fetch.snapshot, position: fetch.position, count: 50, size: 100)
+        reply(response, entries: [], voters: replicas[index].voters, token: token)
     }
 
-    // MARK: Load and trouble
+    // MARK: Workload and faults
 
     private mutating func propose() {
         for index in replicas.indices where replicas[index].isLeading {
-            append(QuorumEntry(epoch: replicas[index].quorum?.epoch ?? .none, value: nextValue), index)
+            append(QuorumEntry(epoch: replicas[index].quorum?.epoch ?? .none, value: nextValue), index: index)
             nextValue += 1
         }
-        after(within(.milliseconds(200)), .propose)
+        after(randomDelay(.milliseconds(200)), event: .propose)
     }
 
     private mutating func injectFault() {
-        after(within(.milliseconds(1500)), .injectFault)
+        after(randomDelay(.milliseconds(1500)), event: .injectFault)
         let index = Int.random(in: replicas.indices, using: &random)
         if faults.kills, chance(30), replicas[index].quorum != nil {
-            note("KILL \(replicas[index].key.id)")
+            addTrace("KILL \(replicas[index].key.id)")
             replicas[index].kill(survivors: Int.random(in: 0...3, using: &random))
-            after(within(.seconds(3)), .restart(index))
+            after(randomDelay(.seconds(3)), event: .restart(index))
         }
         if faults.partitions, chance(30) {
             cut = chance(40) ? [] : Set(replicas.indices.filter { _ in chance(40) })
             let other = Int.random(in: replicas.indices, using: &random)
             oneWay = chance(30) ? (from: index, to: other) : nil
-            note("CUT \(cut.sorted()), one way \(oneWay.map { "\($0)" } ?? "none")")
+            addTrace("CUT \(cut.sorted()), one way \(oneWay.map { "\($0)" } ?? "none")")
             noteAlone()
         }
-        if faults.snapshots, chance(40), let mark = replicas[index].quorum?.highWatermark, replicas[index].works.isEmpty {
+        if faults.snapshots, chance(40), let mark = replicas[index].quorum?.highWatermark,
+            replicas[index].pendingDiskEffects.isEmpty
+        {
             replicas[index].makeSnapshot(at: mark)
         }
         if faults.changes, chance(40) { changeVoters(index) }
     }
 
-    /// Kills a replica that is about to keep a vote, and cuts off the one that it voted for: what it forgets it does again.
-    private mutating func strike(_ index: Int) {
+    /// Kills a replica while it persists a vote and isolates its candidate, to provoke a second vote.
+    private mutating func killDuringVote(_ index: Int) {
         guard faults.kills, let quorum = replicas[index].quorum else { return }
-        note("KILL \(replicas[index].key.id), which voted for \(quorum.state.votedFor)")
+        addTrace("KILL \(replicas[index].key.id), which voted for \(quorum.state.votedFor)")
         replicas[index].kill(survivors: Int.random(in: 0...3, using: &random))
-        after(within(.milliseconds(500)), .restart(index))
-        guard faults.partitions, chance(70), let voted = replicas.firstIndex(where: { $0.key.id == quorum.state.votedFor }) else {
+        after(randomDelay(.milliseconds(500)), event: .restart(index))
+        guard faults.partitions, chance(70),
+            let voted = replicas.firstIndex(where: { $0.key.id == quorum.state.votedFor })
+        else {
             return
         }
         isolate(voted)
     }
 
-    /// What a leader wrote and nobody else has is there when others have led.
+    /// Isolates a replica, so that it keeps unreplicated entries while others lead.
     private mutating func isolate(_ index: Int) {
-        note("CUT \(replicas[index].key.id) from all others")
+        addTrace("CUT \(replicas[index].key.id) from all others")
         cut = [index]
         oneWay = nil
         noteAlone()
@@ -476,7 +504,7 @@ package struct QuorumWorld {
             guard let quorum = replicas[index].quorum else { continue }
             let change: VoterChange = quorum.voters.contains(key) ? .remove(key) : .add(Voter(key: key))
             let deadline = now + .seconds(5)
-            step(index, replicas[index].incarnation) { quorum, now in
+            step(index, incarnation: replicas[index].incarnation) { quorum, now in
                 quorum.changeVoters(change, token: 1, deadline: deadline, now: now)
             }
         }
@@ -484,7 +512,7 @@ package struct QuorumWorld {
 
     // MARK: Liveness
 
-    /// How each replica stands, for people.
+    /// A readable summary of each replica's state.
     package var summary: String {
         replicas.map { replica in
             guard let quorum = replica.quorum else { return "\(replica.key.id): down" }
@@ -496,10 +524,12 @@ package struct QuorumWorld {
         }.joined(separator: "; ")
     }
 
-    /// One leads, and all that live have all that it committed.
+    /// Whether all replicas follow one leader and are within 20 entries of its high watermark.
     package var isSettled: Bool {
         let leading = replicas.filter(\.isLeading)
         guard leading.count == 1, let mark = leading[0].quorum?.highWatermark else { return false }
-        return replicas.allSatisfy { ($0.quorum?.highWatermark ?? .none) >= mark + -20 && $0.quorum?.leader == leading[0].key.id }
+        return replicas.allSatisfy {
+            ($0.quorum?.highWatermark ?? .none) >= mark + -20 && $0.quorum?.leader == leading[0].key.id
+        }
     }
 }

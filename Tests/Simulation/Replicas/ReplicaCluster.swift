@@ -1,5 +1,5 @@
-// The metadata of a world of replicas: the real decisions of the controller, in one place that never fails, behind links
-// that lose and delay. What it decides is told to each node in order, sooner or later; who is not heard of is fenced.
+// The control plane of `ReplicaScenario`: a real `Controller` that never fails, behind lossy, slow links. Nodes receive
+// its metadata in order, and are fenced when their heartbeats stop.
 
 import Basics
 import ClusterImage
@@ -9,24 +9,24 @@ import WireProtocol
 
 /// The controller and what it knows of the nodes.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class ReplicaCluster: @unchecked Sendable {
-    /// What a node is told: the image after so many changes.
+    /// A metadata image and the number of changes that produced it.
     struct VersionedImage {
         var version: Int
         var image: ClusterImage
     }
 
-    static let sessionMax: Int64 = 200_000_000
-    let world: World
+    static let sessionTimeout: Int64 = 200_000_000
+    let simulator: Simulator
     let minimumInSync: Int
     private(set) var controller: Controller
     private(set) var currentImage: VersionedImage
     private(set) var topic = Uuid.zero
-    private var heardAt: [NodeId: Int64] = [:]
+    private var lastHeartbeats: [NodeId: Int64] = [:]
     /// The version that holds a broker's registration.
     private var registeredIn: [NodeId: Int] = [:]
-    /// The life that a broker's registration is of.
+    /// The process incarnation of each broker's registration.
     private var registeredLife: [NodeId: String] = [:]
     /// Leaders that were ever elected, by epoch.
     private var leaders: [LeaderEpoch: NodeId] = [:]
@@ -34,18 +34,18 @@ final class ReplicaCluster: @unchecked Sendable {
     private var states: [Int32: PartitionImage] = [:]
     private(set) var violations: [String] = []
 
-    init(_ world: World, replicas: Int, settings: [String: String], hasEligible: Bool) throws {
-        self.world = world
+    init(_ simulator: Simulator, replicas: Int, settings: [String: String], hasEligible: Bool) throws {
+        self.simulator = simulator
         minimumInSync = settings["min.insync.replicas"].flatMap { Int($0) } ?? 1
         controller = Controller(
-            image: ClusterImage(clusterId: "c"), node: try NodeConfiguration([]), seed: world.seed)
+            image: ClusterImage(clusterId: "c"), node: try NodeConfiguration([]), seed: simulator.seed)
         currentImage = VersionedImage(version: 0, image: controller.image)
         commit(SupportedFeatures.bootstrapRecords)
         let level = FeatureLevelRecord {
             $0.name = "eligible.leader.replicas.version"
             $0.featureLevel = hasEligible ? 1 : 0
         }
-        commit([VersionedRecord(.featureLevel(level), 0)])
+        commit([VersionedRecord(.featureLevel(level), version: 0)])
         for id in 1...replicas { commitRegistration(NodeId(Int32(id)), hadCleanShutdown: true) }
         for id in 1...replicas { commit(controller.unfence(NodeId(Int32(id)))) }
         let decision = controller.createTopics(
@@ -76,7 +76,7 @@ final class ReplicaCluster: @unchecked Sendable {
         for record in records { controller.replay(record.record, at: controller.image.endOffset) }
         currentImage = VersionedImage(version: currentImage.version + 1, image: controller.image)
         guard let partition else { return }
-        world.addTrace(
+        simulator.addTrace(
             "decided epoch \(partition.leaderEpoch) leader \(partition.leader) inSync \(partition.inSync)"
                 + " eligible \(partition.eligibleLeaders) at \(partition.partitionEpoch)")
         check(partition)
@@ -98,34 +98,34 @@ final class ReplicaCluster: @unchecked Sendable {
         }
     }
 
-    // MARK: What nodes ask
+    // MARK: Broker requests
 
     private func commitRegistration(_ node: NodeId, hadCleanShutdown: Bool) {
         let broker = BrokerDescription(
-            id: node, incarnation: Uuid(high: world.next(), low: world.next()), endpoints: [], rack: nil,
+            id: node, incarnation: Uuid(high: simulator.next(), low: simulator.next()), endpoints: [], rack: nil,
             directories: [Uuid(high: 7, low: UInt64(node.rawValue))])
         commit(controller.register(broker, epoch: controller.image.endOffset, hadCleanShutdown: hadCleanShutdown))
-        heardAt[node] = world.now
+        lastHeartbeats[node] = simulator.now
         registeredIn[node] = currentImage.version
     }
 
-    /// Registers a new life of `node`; answers its epoch and the version that it must have seen before it acts.
-    /// Asked again, it is the same registration.
-    func register(_ node: NodeId, _ life: ProcessLifetime, hadCleanShutdown: Bool) -> (epoch: Int64, version: Int) {
-        if registeredLife[node] != life.name { commitRegistration(node, hadCleanShutdown: hadCleanShutdown) }
-        registeredLife[node] = life.name
+    /// Idempotently registers an incarnation of `node`. Returns its broker epoch and the image version that it must see
+    /// before acting.
+    func register(_ node: NodeId, lifetime: ProcessLifetime, hadCleanShutdown: Bool) -> (epoch: Int64, version: Int) {
+        if registeredLife[node] != lifetime.name { commitRegistration(node, hadCleanShutdown: hadCleanShutdown) }
+        registeredLife[node] = lifetime.name
         return (controller.image.brokers[node]?.epoch ?? -1, registeredIn[node] ?? .max)
     }
 
-    /// A node lives and knows `version`.
-    func heard(_ node: NodeId, epoch: Int64, version: Int) {
+    /// Handles a heartbeat from a node that has seen `version`.
+    func heartbeat(_ node: NodeId, epoch: Int64, version: Int) {
         guard let registered = controller.image.brokers[node], registered.epoch == epoch else { return }
-        heardAt[node] = world.now
+        lastHeartbeats[node] = simulator.now
         guard registered.isFenced, version >= registeredIn[node] ?? .max else { return }
         commit(controller.unfence(node))
     }
 
-    /// A node wants to stop in order.
+    /// Handles a controlled shutdown request.
     func shutDown(_ node: NodeId, epoch: Int64) {
         guard controller.image.brokers[node]?.epoch == epoch else { return }
         let change = BrokerRegistrationChangeRecord {
@@ -133,7 +133,7 @@ final class ReplicaCluster: @unchecked Sendable {
             $0.brokerEpoch = epoch
             $0.inControlledShutdown = 1
         }
-        commit([VersionedRecord(.brokerRegistrationChange(change), 1)])
+        commit([VersionedRecord(.brokerRegistrationChange(change), version: 1)])
         commit(controller.partitionsMovedFrom(node))
     }
 
@@ -143,7 +143,8 @@ final class ReplicaCluster: @unchecked Sendable {
         commit(decision.records)
         for id in partition?.inSync ?? [] where !before.contains(id) {
             guard let broker = controller.image.brokers[id], broker.isFenced || broker.isShuttingDown else { continue }
-            violations.append("node \(id) joins the in-sync set while it \(broker.isFenced ? "is fenced" : "shuts down")")
+            violations.append(
+                "node \(id) joins the in-sync set while it \(broker.isFenced ? "is fenced" : "shuts down")")
         }
         return decision.reply
     }
@@ -176,18 +177,20 @@ final class ReplicaCluster: @unchecked Sendable {
     func balance() { commit(controller.balanceLeaders()) }
 
     private func watchSessions() {
-        world.after(20_000_000) {
-            for (node, at) in self.heardAt.sorted(by: { $0.key < $1.key })
-            where self.world.now - at > ReplicaCluster.sessionMax {
+        simulator.after(20_000_000) {
+            for (node, at) in self.lastHeartbeats.sorted(by: { $0.key < $1.key })
+            where self.simulator.now - at > ReplicaCluster.sessionTimeout {
                 guard let registered = self.controller.image.brokers[node], !registered.isFenced else { continue }
-                self.world.addTrace("FENCE \(node)")
+                self.simulator.addTrace("FENCE \(node)")
                 let change = BrokerRegistrationChangeRecord {
                     $0.brokerId = node.rawValue
                     $0.brokerEpoch = registered.epoch
                     $0.fenced = 1
                 }
                 self.commit(
-                    self.controller.partitionsFenced(from: node) + [VersionedRecord(.brokerRegistrationChange(change), 0)])
+                    self.controller.partitionsFenced(from: node) + [
+                        VersionedRecord(.brokerRegistrationChange(change), version: 0)
+                    ])
             }
             self.watchSessions()
         }

@@ -1,5 +1,5 @@
-// One replica of a world of replicas: the real log and partition on a virtual disk, and beside them just enough of a broker
-// to take the image, to fetch as a follower, to answer followers, and to ask for changes of the in-sync set.
+// One replica of `ReplicaScenario`: a real log and partition on a virtual disk, with just enough broker logic to apply
+// metadata, send and serve replica fetches, and request ISR changes.
 
 import Basics
 import Bytes
@@ -12,51 +12,53 @@ import WireProtocol
 
 /// A machine with one replica; its processes come and go.
 ///
-/// Proof of `@unchecked Sendable`: as for `World`.
+/// Proof of `@unchecked Sendable`: as for `Simulator`.
 final class ReplicaNode: @unchecked Sendable {
-    static let lagMax: Duration = .milliseconds(150)
+    static let maxLag: Duration = .milliseconds(150)
     static let id = TopicPartition("t", 0)
 
     let id: NodeId
-    let world: World
+    let simulator: Simulator
     let cluster: ReplicaCluster
     let disk: VirtualDisk
     private let syncPolicy: SyncPolicy
-    private(set) var life = ProcessLifetime("none")
+    private(set) var lifetime = ProcessLifetime("none")
     private(set) var loop: VirtualLoop
     private(set) var partition: Partition?
     private(set) var brokerEpoch: Int64 = -1
     private(set) var seen = ReplicaCluster.VersionedImage(version: -1, image: ClusterImage(clusterId: "c"))
-    /// What is told must be as new before this life acts on it.
+    /// The first image version on which this incarnation may act.
     private var actsFrom = Int.max
     /// Nothing that it sends or is sent arrives until then.
     var isolatedUntil: Int64 = 0
     var peers: [NodeId: ReplicaNode] = [:]
     private(set) var violations: [String] = []
     private var isFetching = false
-    private var lives = 0
+    private var startCount = 0
 
-    init(_ id: NodeId, _ world: World, _ cluster: ReplicaCluster, syncPolicy: SyncPolicy) {
+    init(_ id: NodeId, simulator: Simulator, cluster: ReplicaCluster, syncPolicy: SyncPolicy) {
         self.id = id
-        self.world = world
+        self.simulator = simulator
         self.cluster = cluster
         self.syncPolicy = syncPolicy
-        disk = VirtualDisk(world)
-        loop = VirtualLoop(index: 0, world: world, life: life)
+        disk = VirtualDisk(simulator)
+        loop = VirtualLoop(index: 0, simulator: simulator, lifetime: lifetime)
     }
 
-    var isAlive: Bool { life.isAlive && partition != nil }
-    var isIsolated: Bool { world.now < isolatedUntil }
-    private var pool: VirtualPool { VirtualPool(world: world, life: life) }
+    var isAlive: Bool { lifetime.isAlive && partition != nil }
+    var isIsolated: Bool { simulator.now < isolatedUntil }
+    private var pool: VirtualPool { VirtualPool(simulator: simulator, lifetime: lifetime) }
 
-    // MARK: Lives
+    // MARK: Process lifecycle
 
     /// Starts a process on the disk as it is.
     func start(hadCleanShutdown: Bool) throws {
-        lives += 1
-        life = ProcessLifetime("node-\(id)-\(lives)")
-        loop = VirtualLoop(index: 0, world: world, life: life)
-        (brokerEpoch, actsFrom, isFetching) = (-1, .max, false)
+        startCount += 1
+        lifetime = ProcessLifetime("node-\(id)-\(startCount)")
+        loop = VirtualLoop(index: 0, simulator: simulator, lifetime: lifetime)
+        brokerEpoch = -1
+        actsFrom = .max
+        isFetching = false
         let directory = "/data/t-0"
         try disk.createDirectory(directory)
         try disk.syncDirectory("/data")
@@ -71,14 +73,15 @@ final class ReplicaNode: @unchecked Sendable {
         let pool = pool
         let syncs = SyncQueue(pool: pool, disk: nil) { _, _ in }
         let made = Partition(
-            id: ReplicaNode.id, topicId: cluster.topic, log: log, folder: FolderHealth("/data"), highWatermark: .zero,
+            id: ReplicaNode.id, topicId: cluster.topic, log: log, directory: DirectoryHealth("/data"),
+            highWatermark: .zero,
             onRoll: { log in pool.run { try? log.syncSealed() } }, onSyncDue: { syncs.add($0) })
         made.setSyncPolicy(syncPolicy)
         partition = made
-        world.addTrace("node \(id) starts with \(log.startOffset)..<\(log.endOffset) \(log.epochs.entries)")
+        simulator.addTrace("node \(id) starts with \(log.startOffset)..<\(log.endOffset) \(log.epochs.entries)")
         register(hadCleanShutdown)
-        every(30_000_000) { node in node.beat() }
-        every(Int64(75_000_000)) { node in node.review() }
+        every(30_000_000) { node in node.sendHeartbeat() }
+        every(Int64(75_000_000)) { node in node.reviewInSync() }
         every(10_000_000) { node in
             node.fetchImage()
             node.fetch()
@@ -87,91 +90,96 @@ final class ReplicaNode: @unchecked Sendable {
 
     /// Ends the process at once; a power cut takes what was not synced, too.
     func kill(power: Bool) {
-        world.addTrace("node \(id) \(power ? "POWER CUT" : "KILL")")
-        life.isAlive = false
+        simulator.addTrace("node \(id) \(power ? "POWER CUT" : "KILL")")
+        lifetime.isAlive = false
         partition = nil
         disk.releaseLocks()
         if power { disk.cutPower() }
     }
 
-    /// Hands over, and ends with everything on disk.
+    /// Performs a controlled shutdown and closes the log.
     func stop() {
         cluster.shutDown(id, epoch: brokerEpoch)
         try? partition?.log.close()
-        world.addTrace("node \(id) STOP")
-        life.isAlive = false
+        simulator.addTrace("node \(id) STOP")
+        lifetime.isAlive = false
         partition = nil
         disk.releaseLocks()
     }
 
-    private func every(_ interval: Int64, _ action: @escaping (ReplicaNode) -> Void) {
-        loop.enter(after: interval + world.delay(upTo: 2000)) {
+    private func every(_ interval: Int64, action: @escaping (ReplicaNode) -> Void) {
+        loop.enter(after: interval + simulator.delay(upTo: 2000)) {
             action(self)
-            self.every(interval, action)
+            self.every(interval, action: action)
         }
     }
 
     // MARK: Links
 
-    /// Runs `action` in the life that `self` has now, after a while, or never.
+    /// Runs `action` in the current incarnation after a delay, unless the message is lost.
     private func deliver(_ action: @escaping () -> Void) {
-        guard !isIsolated, !world.chance(3) else { return }
+        guard !isIsolated, !simulator.chance(3) else { return }
         let loop = loop
-        loop.enter(after: 200_000 + world.delay(upTo: world.chance(5) ? 60_000 : 2000)) {
+        loop.enter(after: 200_000 + simulator.delay(upTo: simulator.chance(5) ? 60_000 : 2000)) {
             guard !self.isIsolated else { return }
             action()
         }
     }
 
-    /// Asks the controller; the answer may be lost, and what was asked carried out all the same.
-    private func ask<Answer>(_ body: @escaping (ReplicaCluster) -> Answer, _ then: @escaping (Answer) -> Void) {
-        guard !isIsolated, !world.chance(3) else { return }
-        world.after(200_000 + world.delay(upTo: world.chance(5) ? 100_000 : 2000)) {
-            let answer = body(self.cluster)
-            self.deliver { then(answer) }
+    /// Calls the controller. The response may be lost even though the request was applied.
+    private func sendRequest<ReplicaResponse>(
+        _ body: @escaping (ReplicaCluster) -> ReplicaResponse, completion: @escaping (ReplicaResponse) -> Void
+    ) {
+        guard !isIsolated, !simulator.chance(3) else { return }
+        simulator.after(200_000 + simulator.delay(upTo: simulator.chance(5) ? 100_000 : 2000)) {
+            let result = body(self.cluster)
+            self.deliver { completion(result) }
         }
     }
 
     private func register(_ hadCleanShutdown: Bool) {
         guard brokerEpoch < 0 else { return }
-        let life = life
-        ask({ cluster in
-            // A life that is over registers no more, or its successor would be taken for dead.
-            life.isAlive ? cluster.register(self.id, life, hadCleanShutdown: hadCleanShutdown) : (-1, .max)
-        }) { answer in
-            guard answer.epoch > self.brokerEpoch, self.life === life else { return }
-            (self.brokerEpoch, self.actsFrom) = (answer.epoch, answer.version)
+        let lifetime = lifetime
+        sendRequest({ cluster in
+            // A dead incarnation must not register, or it would replace its successor.
+            lifetime.isAlive
+                ? cluster.register(self.id, lifetime: lifetime, hadCleanShutdown: hadCleanShutdown) : (-1, .max)
+        }) { result in
+            guard result.epoch > self.brokerEpoch, self.lifetime === lifetime else { return }
+            self.brokerEpoch = result.epoch
+            self.actsFrom = result.version
         }
         loop.enter(after: 100_000_000) { self.register(hadCleanShutdown) }
     }
 
-    private func beat() {
-        let (epoch, version) = (brokerEpoch, seen.version)
+    private func sendHeartbeat() {
+        let epoch = brokerEpoch
+        let version = seen.version
         guard epoch >= 0 else { return }
-        ask({ $0.heard(self.id, epoch: epoch, version: version) }) {}
+        sendRequest({ $0.heartbeat(self.id, epoch: epoch, version: version) }) {}
     }
 
     // MARK: The image
 
-    /// Asks for what has been decided meanwhile.
+    /// Fetches the latest metadata.
     private func fetchImage() {
-        ask({ $0.currentImage }) { told in
-            guard told.version > self.seen.version else { return }
-            self.seen = told
-            self.assume()
+        sendRequest({ $0.currentImage }) { latest in
+            guard latest.version > self.seen.version else { return }
+            self.seen = latest
+            self.applyRole()
         }
-        assume()
+        applyRole()
     }
 
-    /// Takes the role that the image gives, once it holds this life's registration.
-    private func assume() {
+    /// Applies the role from the image, once the image contains this incarnation's registration.
+    private func applyRole() {
         guard seen.version >= actsFrom, let replica = partition,
             let image = seen.image.topics[cluster.topic]?.partitions[0]
         else { return }
         if image.leader == id {
             replica.lead(
                 as: id, epoch: image.leaderEpoch,
-                LeaderState(
+                image: LeaderState(
                     partitionEpoch: image.partitionEpoch, replicas: image.replicas, inSync: image.inSync,
                     isRecovering: image.isRecovering),
                 minimumInSync: min(cluster.minimumInSync, image.replicas.count), at: loop.now, on: loop)
@@ -188,14 +196,14 @@ final class ReplicaNode: @unchecked Sendable {
 
     // MARK: In-sync sets
 
-    func review() {
+    func reviewInSync() {
         guard let replica = partition,
-            let proposal = replica.proposal(at: loop.now, lagMax: ReplicaNode.lagMax, eligible: eligible)
+            let proposal = replica.proposal(at: loop.now, maxLag: ReplicaNode.maxLag, eligible: eligible)
         else { return }
-        propose(proposal, replica)
+        propose(proposal, replica: replica)
     }
 
-    private func propose(_ proposal: InSyncProposal, _ replica: Partition) {
+    private func propose(_ proposal: InSyncProposal, replica: Partition) {
         let request = AlterPartitionRequest {
             $0.brokerId = id.rawValue
             $0.brokerEpoch = brokerEpoch
@@ -207,25 +215,29 @@ final class ReplicaNode: @unchecked Sendable {
             ]
         }
         var isAnswered = false
-        ask({ $0.alter(request) }) { response in
+        sendRequest({ $0.alter(request) }) { response in
             isAnswered = true
-            let answer = InSyncResponse(response)
-            if case .again(let proposal) = replica.handleResponse(answer, to: proposal) { self.proposeLater(proposal, replica) }
+            let result = InSyncResponse(response)
+            if case .again(let proposal) = replica.handleResponse(result, to: proposal) {
+                self.proposeLater(proposal, replica: replica)
+            }
         }
         loop.enter(after: 120_000_000) {
             guard !isAnswered else { return }
             isAnswered = true
-            if case .again(let proposal) = replica.handleResponse(.unknown, to: proposal) { self.propose(proposal, replica) }
+            if case .again(let proposal) = replica.handleResponse(.unknown, to: proposal) {
+                self.propose(proposal, replica: replica)
+            }
         }
     }
 
-    private func proposeLater(_ proposal: InSyncProposal, _ replica: Partition) {
-        loop.enter(after: 30_000_000) { self.propose(proposal, replica) }
+    private func proposeLater(_ proposal: InSyncProposal, replica: Partition) {
+        loop.enter(after: 30_000_000) { self.propose(proposal, replica: replica) }
     }
 
     // MARK: Following
 
-    private struct Answer {
+    private struct ReplicaResponse {
         var bytes = ByteSlice.empty
         var isRefused = false
         var isOutOfRange = false
@@ -239,25 +251,26 @@ final class ReplicaNode: @unchecked Sendable {
             let position = replica.position(in: follower.epoch), let leader = peers[follower.leader]
         else { return }
         if syncPolicy.isStrict, position.offset > replica.log.recoveryPoint {
-            violations.append("node \(id) fetches from \(position.offset), and has synced below \(replica.log.recoveryPoint)")
+            violations.append(
+                "node \(id) fetches from \(position.offset), and has synced below \(replica.log.recoveryPoint)")
         }
         isFetching = true
-        let life = life
+        let lifetime = lifetime
         var isOver = false
         func end() {
-            guard !isOver, self.life === life else { return }
+            guard !isOver, self.lifetime === lifetime else { return }
             isOver = true
             isFetching = false
         }
         let epoch = brokerEpoch
-        let copies = world.chance(5) ? 2 : 1
+        let copies = simulator.chance(5) ? 2 : 1
         for _ in 0..<copies {
             guard !isIsolated else { break }
             leader.deliver {
-                leader.serve(self.id, brokerEpoch: epoch, position) { answer in
+                leader.serve(self.id, brokerEpoch: epoch, position: position) { result in
                     self.deliver {
-                        guard !isOver, self.life === life else { return }
-                        self.take(answer, position, replica) {
+                        guard !isOver, self.lifetime === lifetime else { return }
+                        self.handle(result, position: position, replica: replica) {
                             end()
                             self.fetch()
                         }
@@ -268,80 +281,86 @@ final class ReplicaNode: @unchecked Sendable {
         loop.enter(after: 80_000_000) { end() }
     }
 
-    private func take(_ answer: Answer, _ asked: FollowerPosition, _ replica: Partition, _ done: @escaping () -> Void) {
+    private func handle(
+        _ result: ReplicaResponse, position: FollowerPosition, replica: Partition, done: @escaping () -> Void
+    ) {
         let finish = Confined(done, to: loop)
         let completion: @Sendable (FollowerResult) -> Void = { _ in finish.value() }
         let committed = replica.highWatermark
-        if let diverging = answer.diverging {
-            world.addTrace("node \(id) cuts at \(diverging)")
+        if let diverging = result.diverging {
+            simulator.addTrace("node \(id) cuts at \(diverging)")
             return replica.truncate(
                 to: { log in
-                    let target = PartitionFollower.truncationOffset(log.epochs, end: log.endOffset, diverging: diverging)
-                    if target < committed { self.violations.append("node \(self.id) cuts to \(target) below \(committed)") }
+                    let target = PartitionFollower.truncationOffset(
+                        log.epochs, end: log.endOffset, diverging: diverging)
+                    if target < committed {
+                        self.violations.append("node \(self.id) cuts to \(target) below \(committed)")
+                    }
                     return target
-                }, in: asked.leaderEpoch, pool: pool, on: loop, checkpoint: { () throws(StorageError) in },
+                }, in: position.leaderEpoch, pool: pool, on: loop, checkpoint: { () throws(StorageError) in },
                 completion: completion)
         }
-        guard !answer.isRefused, !answer.isOutOfRange else {
+        guard !result.isRefused, !result.isOutOfRange else {
             return loop.enter(after: 20_000_000) { done() }
         }
         let given = ReplicatedBatches(
-            batches: Array(RecordBatchSequence(answer.bytes)), epoch: asked.leaderEpoch,
-            highWatermark: answer.highWatermark, startOffset: answer.startOffset)
+            batches: Array(RecordBatchSequence(result.bytes)), epoch: position.leaderEpoch,
+            highWatermark: result.highWatermark, startOffset: result.startOffset)
         replica.replicate(given, on: loop, completion: completion)
     }
 
     // MARK: Leading
 
     private func serve(
-        _ follower: NodeId, brokerEpoch: Int64, _ asked: FollowerPosition, _ reply: @escaping (Answer) -> Void
+        _ follower: NodeId, brokerEpoch: Int64, position: FollowerPosition, reply: @escaping (ReplicaResponse) -> Void
     ) {
-        guard let replica = partition, replica.leaderEpoch == asked.leaderEpoch else {
-            return reply(Answer(isRefused: true))
+        guard let replica = partition, replica.leaderEpoch == position.leaderEpoch else {
+            return reply(ReplicaResponse(isRefused: true))
         }
-        guard asked.offset >= replica.log.startOffset, asked.offset <= replica.log.endOffset else {
-            let diverging = replica.divergence(of: asked.lastEpoch, before: asked.offset)
-            return reply(Answer(isOutOfRange: true, diverging: diverging))
+        guard position.offset >= replica.log.startOffset, position.offset <= replica.log.endOffset else {
+            let diverging = replica.divergence(of: position.lastEpoch, before: position.offset)
+            return reply(ReplicaResponse(isOutOfRange: true, diverging: diverging))
         }
-        if let diverging = replica.divergence(of: asked.lastEpoch, before: asked.offset) {
-            return reply(Answer(diverging: diverging))
+        if let diverging = replica.divergence(of: position.lastEpoch, before: position.offset) {
+            return reply(ReplicaResponse(diverging: diverging))
         }
         let fetch = ReplicaFetch(
-            replica: follower, brokerEpoch: brokerEpoch, offset: asked.offset, startOffset: asked.startOffset,
+            replica: follower, brokerEpoch: brokerEpoch, offset: position.offset, startOffset: position.startOffset,
             isEligible: eligible[follower] == brokerEpoch)
-        switch replica.recordFetch(fetch, in: asked.leaderEpoch, at: loop.now, lagMax: ReplicaNode.lagMax) {
-        case .success(let mayJoin): if mayJoin { review() }
-        case .failure: return reply(Answer(isRefused: true))
+        switch replica.recordFetch(fetch, in: position.leaderEpoch, at: loop.now, maxLag: ReplicaNode.maxLag) {
+        case .success(let mayJoin): if mayJoin { reviewInSync() }
+        case .failure: return reply(ReplicaResponse(isRefused: true))
         }
-        park(asked, replica, reply)
+        park(position, replica: replica, reply: reply)
     }
 
-    /// Answers when there is something to tell, or after a while.
-    private func park(_ asked: FollowerPosition, _ replica: Partition, _ reply: @escaping (Answer) -> Void) {
+    /// Responds when there is new data or a new high watermark, or after a timeout.
+    private func park(_ position: FollowerPosition, replica: Partition, reply: @escaping (ReplicaResponse) -> Void) {
         var isOver = false
         let loop = loop
-        let answer = Confined(
+        let result = Confined(
             { () -> Void in
                 guard !isOver else { return }
                 isOver = true
-                reply(self.read(asked, replica))
+                reply(self.read(position, replica: replica))
             }, to: loop)
-        let token = replica.watchForReplica(at: asked.offset, knowing: asked.highWatermark) {
-            loop.post { answer.value() }
+        let token = replica.watchForReplica(at: position.offset, knowing: position.highWatermark) {
+            loop.post { result.value() }
         }
-        guard token != nil else { return answer.value() }
-        loop.enter(after: 40_000_000) { answer.value() }
+        guard token != nil else { return result.value() }
+        loop.enter(after: 40_000_000) { result.value() }
     }
 
-    private func read(_ asked: FollowerPosition, _ replica: Partition) -> Answer {
-        guard replica.leaderEpoch == asked.leaderEpoch else { return Answer(isRefused: true) }
+    private func read(_ position: FollowerPosition, replica: Partition) -> ReplicaResponse {
+        guard replica.leaderEpoch == position.leaderEpoch else { return ReplicaResponse(isRefused: true) }
         do {
             let read = try replica.log.read(
-                from: asked.offset, limit: replica.log.endOffset, countMax: world.number(in: 60...3000), wholeFirst: true)
-            return Answer(
+                from: position.offset, limit: replica.log.endOffset, maxCount: simulator.number(in: 60...3000),
+                wholeFirst: true)
+            return ReplicaResponse(
                 bytes: try ReplicaNode.bytes(read), highWatermark: replica.highWatermark, startOffset: read.startOffset)
         } catch {
-            return Answer(isRefused: true)
+            return ReplicaResponse(isRefused: true)
         }
     }
 

@@ -1,4 +1,4 @@
-// What the worlds of whole queues have in common: a controller, `n1`, and three brokers, `n2` to `n4`.
+// The cluster shared by the queue scenarios: a controller, `n1`, and three brokers, `n2` to `n4`.
 
 import Basics
 import Broker
@@ -7,20 +7,25 @@ import Environment
 import WireProtocol
 
 final class QueueCluster {
-    let world: World
+    let simulator: Simulator
     let internet: VirtualInternet
     let machines: [Machine]
 
     init(seed: UInt64, settings: (_ node: String) -> [(key: String, value: String)]) {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        (self.world, self.internet) = (world, internet)
-        machines = (1...4).map { Machine(world, internet, QueueCluster.settings($0) + settings("n\($0)"), name: "n\($0)") }
+        let simulator = Simulator(seed: seed)
+        let internet = VirtualInternet(simulator)
+        self.simulator = simulator
+        self.internet = internet
+        machines = (1...4).map {
+            Machine(
+                simulator, internet: internet, settings: QueueCluster.settings($0) + settings("n\($0)"), name: "n\($0)")
+        }
     }
 
     private static func settings(_ id: Int) -> [(key: String, value: String)] {
         [
-            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"), ("process.roles", id == 1 ? "controller" : "broker"),
+            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"),
+            ("process.roles", id == 1 ? "controller" : "broker"),
             ("listeners", id == 1 ? "CONTROLLER://n1:9093" : "PLAINTEXT://n\(id):9092"),
             ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093"),
             // By default a topic that is made early has as many replicas as there are brokers by then.
@@ -29,16 +34,17 @@ final class QueueCluster {
     }
 
     var brokers: [Machine] { Array(machines.dropFirst()) }
-    /// As the controller has it.
+    /// The controller's metadata image.
     var image: ClusterImage? { machines[0].broker?.image }
     var isInSync: Bool {
-        image?.topics.values.allSatisfy { $0.partitions.values.allSatisfy { $0.inSync.count == $0.replicas.count } } ?? false
+        image?.topics.values.allSatisfy { $0.partitions.values.allSatisfy { $0.inSync.count == $0.replicas.count } }
+            ?? false
     }
 
     /// Returns whether all nodes have started.
     func start() -> Bool {
         for machine in machines { machine.start() }
-        return world.run(seconds: 60) { self.machines.allSatisfy(\.hasStarted) }
+        return simulator.run(seconds: 60) { self.machines.allSatisfy(\.hasStarted) }
     }
 
     /// The broker that leads the first partition.
@@ -46,7 +52,7 @@ final class QueueCluster {
         machines.first { "n\(image?.topic(named: topic)?.partitions[0]?.leader.rawValue ?? -1)" == $0.name }
     }
 
-    /// Closes the ways in both directions for `duration` nanoseconds.
+    /// Blocks traffic in both directions for `duration` nanoseconds.
     func separate(_ machine: Machine, from others: [Machine], for duration: Int64 = 600_000_000_000) {
         for other in others where other !== machine {
             internet.close(from: machine.name, to: other.name, for: duration)
@@ -54,42 +60,67 @@ final class QueueCluster {
         }
     }
 
-    /// With one partition.
-    func create(_ name: String, _ settings: [String: String], replicas: Int16 = 3) -> Bool {
-        var topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = (name, 1, replicas) }
-        for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
-            topic.configs.append(CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) })
+    /// Creates a topic with one partition.
+    func create(_ name: String, settings: [String: String], replicas: Int16 = 3) -> Bool {
+        var topic = CreateTopicsRequest.CreatableTopic {
+            $0.name = name
+            $0.numPartitions = 1
+            $0.replicationFactor = replicas
         }
-        let request = CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }
-        return world.repeated { self.ask(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none }
+        for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
+            topic.configs.append(
+                CreateTopicsRequest.CreatableTopicConfig {
+                    $0.name = key
+                    $0.value = value
+                })
+        }
+        let request = CreateTopicsRequest {
+            $0.timeoutMs = 10_000
+            $0.topics = [topic]
+        }
+        return simulator.eventually {
+            self.sendRequest(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none
+        }
     }
 
-    func configure(_ topic: String, _ key: String, _ value: String) -> Bool {
-        let entry = IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = (key, value) }
-        let request = IncrementalAlterConfigsRequest {
-            $0.resources = [.init { ($0.resourceType, $0.resourceName, $0.configs) = (2, topic, [entry]) }]
+    func configure(_ topic: String, key: String, value: String) -> Bool {
+        let entry = IncrementalAlterConfigsRequest.AlterableConfig {
+            $0.name = key
+            $0.value = value
         }
-        return ask(request, version: 1, at: brokers[0])?.responses.first?.errorCode == ErrorCode.none
+        let request = IncrementalAlterConfigsRequest {
+            $0.resources = [
+                .init {
+                    $0.resourceType = 2
+                    $0.resourceName = topic
+                    $0.configs = [entry]
+                }
+            ]
+        }
+        return sendRequest(request, version: 1, at: brokers[0])?.responses.first?.errorCode == ErrorCode.none
     }
 
     func peer(_ name: String, to machine: Machine) -> Peer {
-        Peer(name, world, internet, to: SocketAddress(host: machine.name, port: 9092))
+        Peer(name, simulator: simulator, internet: internet, to: SocketAddress(host: machine.name, port: 9092))
     }
 
-    func ask<Request: RequestMessage>(_ request: Request, version: Int16, at machine: Machine) -> Request.Response? {
-        peer("operator", to: machine).ask(request, version: version, in: world)
+    func sendRequest<Request: RequestMessage>(_ request: Request, version: Int16, at machine: Machine) -> Request
+        .Response?
+    {
+        peer("operator", to: machine).sendRequest(request, version: version, in: simulator)
     }
 
     func outcome(_ violations: [String]) -> ProduceAndFetch.SimulationOutcome {
         ProduceAndFetch.SimulationOutcome(
-            violations: violations, trace: world.trace, traceHash: world.traceHash, events: world.eventCount,
-            simulatedSeconds: Double(world.now) / 1e9)
+            violations: violations, trace: simulator.trace, traceHash: simulator.traceHash,
+            events: simulator.eventCount,
+            simulatedSeconds: Double(simulator.now) / 1e9)
     }
 }
 
-extension World {
+extension Simulator {
     /// Tries `action` each second, for two minutes. Returns whether it has succeeded.
-    func repeated(_ action: () -> Bool) -> Bool {
+    func eventually(_ action: () -> Bool) -> Bool {
         for _ in 0..<120 {
             if action() { return true }
             pass(seconds: 1)

@@ -1,11 +1,11 @@
-// What must be true of a queue, whatever happens to its brokers:
+// Checks the invariants of a share group queue under broker faults:
 //
-// 1. Expired is never delivered.
-// 2. Done never comes again once it is stored.
-// 3. A message is held by one worker of a group; with a single active one, all are.
-// 4. Nothing unread is deleted: in the end each group has accepted each message, or has its dead letter with its content.
-// 5. A queue that rejects takes no more than its limit, and one that does not keeps no more, also without workers.
-// 6. What is done is deleted on all replicas.
+// 1. An expired message is never delivered.
+// 2. A message is never redelivered once its acceptance is persisted.
+// 3. A message is acquired by one consumer per group; with a single active consumer, all by the same one.
+// 4. No unread message is deleted: each group eventually accepts it or dead-letters it with its content.
+// 5. A queue enforces its length limit, by rejecting or dropping, even without consumers.
+// 6. Completed messages are deleted on all replicas.
 
 import Basics
 
@@ -21,23 +21,31 @@ final class QueueOracle {
     private(set) var accepted: [String: Set<Int64>] = [:]
     private var confirmed: [String: [Int64: Int64]] = [:]
 
-    func violate(_ text: String) { violations.append(text) }
+    func recordViolation(_ text: String) { violations.append(text) }
 
     func store(_ offset: Int64, expiredAt time: Int64) { stored[offset] = time }
 
     /// `epoch` is that of the leader; nil if it has changed during the fetch.
-    func deliver(_ offsets: [Int64], to worker: QueueWorker, askedAt asked: Int64, at now: Int64, in epoch: LeaderEpoch?) {
+    func deliver(
+        _ offsets: [Int64], to worker: QueueWorker, askedAt asked: Int64, at now: Int64, in epoch: LeaderEpoch?
+    ) {
         for offset in offsets {
-            if stored[offset] ?? .max < asked - QueueOracle.slack { violate("\(offset) has expired, and goes to \(worker.name)") }
-            if confirmed[worker.group]?[offset] ?? .max < asked { violate("\(offset) is done, and goes to \(worker.name)") }
+            if stored[offset] ?? .max < asked - QueueOracle.slack {
+                recordViolation("\(offset) has expired, and goes to \(worker.name)")
+            }
+            if confirmed[worker.group]?[offset] ?? .max < asked {
+                recordViolation("\(offset) is done, and goes to \(worker.name)")
+            }
             guard let epoch else { continue }
             for other in held
-            where other.group == worker.group && other.worker != worker.name && other.epoch == epoch && now < other.until {
+            where other.group == worker.group && other.worker != worker.name && other.epoch == epoch
+                && now < other.until
+            {
                 if other.offset == offset || hasSingleActive {
-                    violate("\(other.worker) has \(other.offset), and \(worker.name) gets \(offset)")
+                    recordViolation("\(other.worker) has \(other.offset), and \(worker.name) gets \(offset)")
                 }
             }
-            held.append((worker.name, worker.group, offset, asked + QueueWorld.lockTime, epoch))
+            held.append((worker.name, worker.group, offset, asked + QueueScenario.lockTime, epoch))
         }
     }
 

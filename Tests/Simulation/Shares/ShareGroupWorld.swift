@@ -1,13 +1,13 @@
-// A world of one share group: its coordinator, the coordinator of its states, members that come, work, fall silent and go, topics that grow, are
-// deleted and made again, and an operator who resets and deletes. Coordinators die between any two steps, also with half of their records
-// written, and calls for states arrive late, twice or never. Then the faults stop, and the members must share all partitions. What must be true:
+// Simulates the group coordinator and share coordinator of one share group. Members join, consume, go silent and leave;
+// topics grow and are recreated; an operator resets and deletes offsets. Coordinators crash between any two steps, even
+// mid-write, and share state calls are delayed, duplicated or lost. Invariants:
 //
 // 1. A member that sends its heartbeats stays in the group, and its epoch never falls.
 // 2. Each partition that a member gets has a state.
-// 3. Only a reset from outside takes back where a partition is, and only once.
+// 3. Only an operator's reset rewinds a partition, and only once.
 // 4. Partitions that are added to a known topic begin with their first record.
-// 5. When the faults end, every partition has a member, and the group comes to rest.
-// 6. While a coordinator carries out a reset, it lets no member begin these partitions elsewhere.
+// 5. After the faults, every partition is assigned and the group stabilizes.
+// 6. During a reset, no member causes those partitions to be initialized at another offset.
 
 import Basics
 import ClusterImage
@@ -17,14 +17,14 @@ import Records
 import Shares
 import WireProtocol
 
-package final class ShareGroupWorld {
+package final class ShareGroupScenario {
     struct Member {
         let name: String
         var topics: [String]
         var epoch: Int32 = 0
         var assigned: [Uuid: [Int32]] = [:]
         /// When the coordinator has last accepted a heartbeat.
-        var heard: Instant
+        var lastHeartbeat: Instant
         /// Heartbeats without a response since the last one with it. After them the member names its topics again.
         var lostCount = 0
         var silentUntil = Instant(nanoseconds: 0)
@@ -38,7 +38,7 @@ package final class ShareGroupWorld {
     var now = Instant(nanoseconds: 1_000_000_000)
     var image = ClusterImage(clusterId: "c")
     var coordinator: PartitionCoordinator<GroupCoordinator>
-    /// The node of the coordinator. Nobody else hears of what its calls have led to.
+    /// The coordinator's node. Only the calling node receives the results of share state calls.
     var node = 0
     /// How many coordinators have read the log.
     var loadCount = 0
@@ -46,18 +46,18 @@ package final class ShareGroupWorld {
     var log: [PlainRecord] = []
     var states = ShareStateCoordinator(ShareStateSettings())
     var members: [Member] = []
-    /// Calls for states that are under way.
-    var works: [ShareStateWork] = []
+    /// Share state operations in flight.
+    var operations: [SimulatedStateOperation] = []
     /// Topics that the group knows, and partitions that were added to them.
     var known: Set<Uuid> = []
     var added: Set<SharePartitionKey> = []
-    /// States with a place that must not be lost: members have worked there, or an operator knows that it was set.
+    /// Partitions whose start offset must be kept, because members advanced it or a reset was acknowledged.
     var placed: Set<SharePartitionKey> = []
     /// Resets that have set all their partitions, and of whose success the operator has heard.
     var resetCount = 0
     var hasFaults = true
-    /// The coordinator hears of no change of the cluster.
-    private var isDeaf = false
+    /// The coordinator receives no metadata updates.
+    private var missesMetadata = false
     private(set) var violations: [String] = []
     private var tokens: UInt64 = 0
     private var topicCount: UInt64 = 0
@@ -67,28 +67,33 @@ package final class ShareGroupWorld {
 
     private init(seed: UInt64) {
         random = SeededRandom(seed: seed)
-        coordinator = PartitionCoordinator(GroupCoordinator(image: image, settings: GroupSettings()), batchBytesMax: 1 << 20)
+        coordinator = PartitionCoordinator(
+            GroupCoordinator(image: image, settings: GroupSettings()), maxBatchBytes: 1 << 20)
         _ = coordinator.loaded(moment)
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome { runCountingResets(seed: seed).outcome }
 
-    /// Runs one world, and also returns how many resets have succeeded. Many worlds have none: only a group without members takes one.
-    package static func runCountingResets(seed: UInt64) -> (outcome: ProduceAndFetch.SimulationOutcome, resetCount: Int) {
-        let world = ShareGroupWorld(seed: seed)
-        world.run()
+    /// Also returns the number of successful resets. Many runs have none, since only an empty group can be reset.
+    package static func runCountingResets(seed: UInt64) -> (outcome: ProduceAndFetch.SimulationOutcome, resetCount: Int)
+    {
+        let scenario = ShareGroupScenario(seed: seed)
+        scenario.run()
         let outcome = ProduceAndFetch.SimulationOutcome(
-            violations: world.violations, trace: world.trace, traceHash: world.hash, events: world.trace.count,
-            simulatedSeconds: Double(world.now.nanoseconds) / 1e9)
-        return (outcome, world.resetCount)
+            violations: scenario.violations, trace: scenario.trace, traceHash: scenario.hash,
+            events: scenario.trace.count,
+            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
+        return (outcome, scenario.resetCount)
     }
 
-    var moment: Moment { Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000)) }
+    var moment: Moment {
+        Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000))
+    }
 
     func number(in range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     func chance(_ percent: Int) -> Bool { hasFaults && number(in: 0...99) < percent }
-    func violate(_ text: String) { violations.append(text) }
+    func recordViolation(_ text: String) { violations.append(text) }
 
     func record(_ event: String) {
         let line = "\(now.nanoseconds / 1_000_000) \(event)"
@@ -101,10 +106,10 @@ package final class ShareGroupWorld {
         return ReplyToken(RequestNumber(tokens))
     }
 
-    // MARK: The course of a world
+    // MARK: Phases
 
     private func run() {
-        for name in ShareGroupWorld.names { makeTopic(name) }
+        for name in ShareGroupScenario.names { makeTopic(name) }
         if chance(30) { leaveFormerStates() }
         for _ in 0..<number(in: 50...500) {
             step()
@@ -116,11 +121,12 @@ package final class ShareGroupWorld {
     private func step() {
         pass(.milliseconds(Int64(chance(5) ? number(in: 0...40_000) : number(in: 0...800))))
         switch number(in: 0...99) {
-        case 0..<45: if let index = anyMember { beat(index) }
-        case 45..<75: if !works.isEmpty { advance(number(in: 0...works.count - 1)) }
+        case 0..<45: if let index = anyMember { sendHeartbeat(index) }
+        case 45..<75: if !operations.isEmpty { advance(number(in: 0...operations.count - 1)) }
         case 75..<80: if members.count < 5 { join() }
         case 80..<83: if let index = anyMember { leave(index) }
-        case 83..<85: if let index = anyMember { members[index].silentUntil = now + .seconds(Int64(number(in: 1...90))) }
+        case 83..<85:
+            if let index = anyMember { members[index].silentUntil = now + .seconds(Int64(number(in: 1...90))) }
         case 85..<88: replaceCoordinator()
         case 88..<92: growTopic()
         case 92: deleteTopic()
@@ -135,16 +141,17 @@ package final class ShareGroupWorld {
 
     private func join() {
         memberCount += 1
-        let topics = ShareGroupWorld.names.filter { _ in number(in: 0...2) > 0 }
-        members.append(Member(name: "m\(memberCount)", topics: topics.isEmpty ? ["a"] : topics, heard: now))
+        let topics = ShareGroupScenario.names.filter { _ in number(in: 0...2) > 0 }
+        members.append(Member(name: "m\(memberCount)", topics: topics.isEmpty ? ["a"] : topics, lastHeartbeat: now))
     }
 
-    /// Lets the time go by, and sessions and calls end.
+    /// Advances time, expiring sessions and calls.
     func pass(_ duration: Duration) {
         let end = now + duration
-        while let due = [coordinator.core.nextDeadline, works.first?.deadline].compactMap(\.self).min(), due <= end {
+        while let due = [coordinator.core.nextDeadline, operations.first?.deadline].compactMap(\.self).min(), due <= end
+        {
             now = max(now, due)
-            if works.first?.deadline == due {
+            if operations.first?.deadline == due {
                 advance(0)
             } else {
                 _ = coordinator.tick(moment)
@@ -184,7 +191,7 @@ package final class ShareGroupWorld {
                         $0.isr = [1]
                         $0.leader = 1
                     }), at: next.endOffset)
-            if known.contains(id) { added.insert(key(id, partition)) }
+            if known.contains(id) { added.insert(key(id, partition: partition)) }
         }
         record("topic \(id) has \(first + count) partitions")
         apply(next)
@@ -202,32 +209,34 @@ package final class ShareGroupWorld {
         var next = image
         next.replay(.removeTopic(RemoveTopicRecord { $0.topicId = id }), at: next.endOffset)
         // A coordinator that dies meanwhile hears of nothing, and the next one finds the new topic.
-        isDeaf = chance(50)
+        missesMetadata = chance(50)
         apply(next)
         _ = states.removeTopics(moment) { $0 == id }
         makeTopic("b")
-        guard isDeaf else { return }
-        isDeaf = false
+        guard missesMetadata else { return }
+        missesMetadata = false
         replaceCoordinator()
     }
 
     private func apply(_ next: ClusterImage) {
         image = next
-        guard !isDeaf else { return }
-        _ = coordinator.step(moment) { $0.applyImage(next, moment) }
+        guard !missesMetadata else { return }
+        _ = coordinator.step(moment) { $0.applyImage(next, moment: moment) }
         _ = commit()
     }
 
-    func key(_ topic: Uuid, _ partition: Int32) -> SharePartitionKey {
-        SharePartitionKey(groupId: ShareGroupWorld.group, topicId: topic, partition: partition)
+    func key(_ topic: Uuid, partition: Int32) -> SharePartitionKey {
+        SharePartitionKey(groupId: ShareGroupScenario.group, topicId: topic, partition: partition)
     }
 
     /// A former group with this id has left states behind.
     private func leaveFormerStates() {
         for (id, topic) in image.topics.sorted(by: { $0.key < $1.key }) {
             for partition in topic.partitions.keys.sorted() where chance(50) {
-                let (key, epoch) = (key(id, partition), Int32(number(in: 1...60)))
-                _ = states.initialize(key, stateEpoch: epoch, startOffset: 5, topicExists: true, token(), moment)
+                let key = key(id, partition: partition)
+                let epoch = Int32(number(in: 1...60))
+                _ = states.initialize(
+                    key, stateEpoch: epoch, startOffset: 5, topicExists: true, token: token(), moment: moment)
             }
         }
     }
@@ -241,15 +250,15 @@ package final class ShareGroupWorld {
         var restingRounds = 0
         for _ in 0..<200 {
             let before = members.map(\.epoch)
-            for index in members.indices { beat(index) }
-            while !works.isEmpty { advance(0) }
+            for index in members.indices { sendHeartbeat(index) }
+            while !operations.isEmpty { advance(0) }
             guard violations.isEmpty else { return }
             restingRounds = before == members.map(\.epoch) && missing.isEmpty ? restingRounds + 1 : 0
             if restingRounds == 10 { return }
             pass(.milliseconds(1500))
         }
         let names = missing.map(\.description).sorted()
-        violate("the group does not come to rest; nobody has \(names), epochs \(members.map(\.epoch))")
+        recordViolation("the group does not come to rest; nobody has \(names), epochs \(members.map(\.epoch))")
     }
 
     /// Partitions of subscribed topics that no member has.
@@ -257,10 +266,10 @@ package final class ShareGroupWorld {
         var all: Set<SharePartitionKey> = []
         for name in Set(members.flatMap(\.topics)) {
             guard let topic = image.topic(named: name) else { continue }
-            for partition in topic.partitions.keys { all.insert(key(topic.id, partition)) }
+            for partition in topic.partitions.keys { all.insert(key(topic.id, partition: partition)) }
         }
         for member in members {
-            for (topic, partitions) in member.assigned { all.subtract(partitions.map { key(topic, $0) }) }
+            for (topic, partitions) in member.assigned { all.subtract(partitions.map { key(topic, partition: $0) }) }
         }
         return all
     }

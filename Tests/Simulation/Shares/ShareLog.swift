@@ -1,4 +1,5 @@
-// A log as the window of a share group sees it: record batches, holes that compaction has left, markers, and a start that retention moves.
+// A model of the log that a share partition reads: batches, compaction gaps, transaction markers and a start offset
+// moved by retention.
 
 import Basics
 import Shares
@@ -13,7 +14,7 @@ struct ShareLog {
     mutating func append(count: Int, isVoid: Bool, key: () -> UInt64) {
         let last = end + Int64(count) - 1
         if !isVoid { for offset in end...last { keys[offset] = key() } }
-        batches.append(ShareLogBatch(first: end, last: last, isVoid: isVoid))
+        batches.append(ShareLogBatch(first: end, last: last, isSkipped: isVoid))
         end = last + 1
     }
 
@@ -31,7 +32,7 @@ struct ShareLog {
 
     /// Whether members can get the record.
     func hasRecord(at offset: Int64) -> Bool {
-        offset >= start && batches.contains { $0.first <= offset && offset <= $0.last && !$0.isVoid }
+        offset >= start && batches.contains { $0.first <= offset && offset <= $0.last && !$0.isSkipped }
     }
 
     /// Batches from the one that holds `offset` on, with about `count` records.

@@ -1,8 +1,8 @@
-// A queue on three brokers whose links are cut. Workers accept each job that they get, and are told whether that was stored. What must be true:
+// Simulates a share group on three brokers under network partitions. Consumers accept every record. Invariants:
 //
-// 1. A member learns of no error that its client cannot bear while the states of the group are out of reach.
-// 2. Who is cut off hands out no job that was finished elsewhere.
-// 3. A job that its workers have accepted is not given up because that could not be stored.
+// 1. A member gets no fatal error while the share coordinator is unreachable.
+// 2. A partitioned leader delivers no record that was completed elsewhere.
+// 3. An accepted record is not discarded because its acknowledgement could not be persisted.
 
 import Basics
 import Broker
@@ -18,79 +18,86 @@ package final class ShareOutage {
     private var topicId = Uuid.zero
     private var violations: [String] = []
 
-    private var world: World { cluster.world }
+    private var simulator: Simulator { cluster.simulator }
     private var internet: VirtualInternet { cluster.internet }
 
     private init(seed: UInt64) {
         cluster = QueueCluster(seed: seed) { _ in
             [
-                ("share.coordinator.state.topic.num.partitions", "1"), ("group.share.min.record.lock.duration.ms", "1000"),
+                ("share.coordinator.state.topic.num.partitions", "1"),
+                ("group.share.min.record.lock.duration.ms", "1000"),
                 ("group.share.record.lock.duration.ms", "1000"), ("group.share.delivery.count.limit", "2"),
             ]
         }
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let one = ShareOutage(seed: seed)
-        let courses = [one.loseStates, one.loseLeader, one.loseFollowers]
-        if !one.begin() { one.violate("the cluster has no queue") } else { courses[Int(seed % 3)]() }
-        return one.cluster.outcome(one.violations)
+        let scenario = ShareOutage(seed: seed)
+        let variants = [scenario.loseStates, scenario.loseLeader, scenario.loseFollowers]
+        if !scenario.begin() { scenario.recordViolation("the cluster has no queue") } else { variants[Int(seed % 3)]() }
+        return scenario.cluster.outcome(scenario.violations)
     }
 
-    private func violate(_ text: String) { violations.append(text) }
+    private func recordViolation(_ text: String) { violations.append(text) }
 
-    // MARK: The courses of a world
+    // MARK: Variants
 
-    /// The leader of the partition cannot reach the states of the group for a minute.
+    /// The partition leader cannot reach the share coordinator for a minute.
     private func loseStates() {
-        guard world.repeated(produce) else { return violate("nobody takes jobs") }
-        cluster.separate(leader, from: [states])
+        guard simulator.eventually(produce) else { return recordViolation("nobody takes jobs") }
+        cluster.separate(leader, from: [shareCoordinator])
         let worker = worker("w", at: leader)
-        world.pass(seconds: 60)
-        if !worker.errors.isEmpty { violate("a member was told \(worker.errors)") }
-        internet.openWays()
+        simulator.pass(seconds: 60)
+        if !worker.errors.isEmpty { recordViolation("a member was told \(worker.errors)") }
+        internet.heal()
         finish(worker)
     }
 
     /// The leader is cut off, with a worker that cannot say that its jobs are done. Another worker does them elsewhere.
     private func loseLeader() {
-        let (former, far) = (leader, worker("far", at: leader))
-        world.pass(seconds: 10)
-        cluster.separate(former, from: [states])
-        guard world.repeated(produce), world.run(seconds: 30, until: { !far.deliveries.isEmpty }) else {
-            return violate("a worker gets no jobs from a leader with a session")
+        let former = leader
+        let far = worker("far", at: leader)
+        simulator.pass(seconds: 10)
+        cluster.separate(former, from: [shareCoordinator])
+        guard simulator.eventually(produce), simulator.run(seconds: 30, until: { !far.deliveries.isEmpty }) else {
+            return recordViolation("a worker gets no jobs from a leader with a session")
         }
         cluster.separate(former, from: cluster.machines)
-        guard world.run(seconds: 60, until: { self.cluster.leader(of: "jobs").map { $0 !== former } ?? false }) else {
-            return violate("nobody else leads")
+        guard simulator.run(seconds: 60, until: { self.cluster.leader(of: "jobs").map { $0 !== former } ?? false })
+        else {
+            return recordViolation("nobody else leads")
         }
         let near = worker("near", at: leader)
         finish(near)
-        world.pass(seconds: 30)
+        simulator.pass(seconds: 30)
         let again = far.deliveries.filter { near.confirmed[$0.offset] ?? .max < $0.time }
-        if !again.isEmpty { violate("a broker that is cut off hands out \(again.count) jobs that were finished elsewhere") }
+        if !again.isEmpty {
+            recordViolation("a broker that is cut off hands out \(again.count) jobs that were finished elsewhere")
+        }
     }
 
     /// For a while the leader is alone, so that nothing can be stored.
     private func loseFollowers() {
-        guard world.repeated(produce) else { return violate("nobody takes jobs") }
+        guard simulator.eventually(produce) else { return recordViolation("nobody takes jobs") }
         let worker = worker("w", at: leader)
-        guard world.run(seconds: 30, until: { worker.confirmed.count == ShareOutage.jobs }) else {
-            return violate("no job is done")
+        guard simulator.run(seconds: 30, until: { worker.confirmed.count == ShareOutage.jobs }) else {
+            return recordViolation("no job is done")
         }
         for other in cluster.brokers where other !== leader { cluster.separate(other, from: cluster.machines) }
-        guard world.repeated(produce) else { return violate("a leader takes no jobs when it is alone") }
-        world.pass(seconds: 90)
-        if worker.deliveries.count <= 3 * ShareOutage.jobs { violate("jobs that are not stored as done do not come again") }
-        internet.openWays()
+        guard simulator.eventually(produce) else { return recordViolation("a leader takes no jobs when it is alone") }
+        simulator.pass(seconds: 90)
+        if worker.deliveries.count <= 3 * ShareOutage.jobs {
+            recordViolation("jobs that are not stored as done do not come again")
+        }
+        internet.heal()
         finish(worker, count: 2 * ShareOutage.jobs)
     }
 
     /// The worker must get all jobs done.
     private func finish(_ worker: ShareWorker, count: Int = ShareOutage.jobs) {
-        guard !world.run(seconds: 90, until: { worker.confirmed.count >= count }) else { return }
-        violate("\(worker.confirmed.count) of \(count) jobs are done in the end")
+        guard !simulator.run(seconds: 90, until: { worker.confirmed.count >= count }) else { return }
+        recordViolation("\(worker.confirmed.count) of \(count) jobs are done in the end")
     }
 
     // MARK: The cluster
@@ -98,23 +105,33 @@ package final class ShareOutage {
     /// Starts the nodes, and makes the queue with its jobs.
     private func begin() -> Bool {
         guard cluster.start() else { return false }
-        let key = FindCoordinatorRequest { ($0.keyType, $0.coordinatorKeys) = (2, ["workers:\(Uuid.zero):0"]) }
-        guard world.repeated({ self.ask(key, version: 4, at: "n2")?.coordinators.first?.errorCode == ErrorCode.none }),
-            let states = cluster.leader(of: "__share_group_state")
+        let key = FindCoordinatorRequest {
+            $0.keyType = 2
+            $0.coordinatorKeys = ["workers:\(Uuid.zero):0"]
+        }
+        guard
+            simulator.eventually({
+                self.sendRequest(key, version: 4, at: "n2")?.coordinators.first?.errorCode == ErrorCode.none
+            }),
+            let shareCoordinator = cluster.leader(of: "__share_group_state")
         else { return false }
-        let others = cluster.brokers.filter { $0 !== states }.compactMap { Int32($0.name.dropFirst()) }
+        let others = cluster.brokers.filter { $0 !== shareCoordinator }.compactMap { Int32($0.name.dropFirst()) }
         let creation = CreateTopicsRequest {
             $0.timeoutMs = 10_000
             $0.topics = [
                 CreateTopicsRequest.CreatableTopic {
-                    ($0.name, $0.numPartitions, $0.replicationFactor) = ("jobs", -1, -1)
+                    $0.name = "jobs"
+                    $0.numPartitions = -1
+                    $0.replicationFactor = -1
                     $0.assignments = [CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = others }]
                 }
             ]
         }
-        guard ask(creation, version: 5, at: "n2")?.topics.first?.errorCode == ErrorCode.none else { return false }
+        guard sendRequest(creation, version: 5, at: "n2")?.topics.first?.errorCode == ErrorCode.none else {
+            return false
+        }
         topicId = cluster.image?.topicIds["jobs"] ?? .zero
-        return beginStates(at: states.name)
+        return beginStates(at: shareCoordinator.name)
     }
 
     private func beginStates(at coordinator: String) -> Bool {
@@ -127,8 +144,9 @@ package final class ShareOutage {
                 }
             ]
         }
-        return world.repeated {
-            self.ask(initialization, version: 0, at: coordinator)?.results.first?.partitions.first?.errorCode == ErrorCode.none
+        return simulator.eventually {
+            self.sendRequest(initialization, version: 0, at: coordinator)?.results.first?.partitions.first?.errorCode
+                == ErrorCode.none
         }
     }
 
@@ -138,9 +156,10 @@ package final class ShareOutage {
         for number in 0..<ShareOutage.jobs {
             let batch = RecordBatch(
                 plain: [PlainRecord(key: nil, value: Array("\(number)".utf8))], at: .zero, epoch: .none,
-                timestamp: VirtualClock(world: world).wallClock, isControl: false)
+                timestamp: VirtualClock(simulator: simulator).wallClock, isControl: false)
             let request = ProduceRequest {
-                ($0.acks, $0.timeoutMs) = (-1, 5000)
+                $0.acks = -1
+                $0.timeoutMs = 5000
                 $0.topicData = [
                     ProduceRequest.TopicProduceData {
                         $0.name = "jobs"
@@ -148,22 +167,27 @@ package final class ShareOutage {
                     }
                 ]
             }
-            let response = ask(request, version: 9, at: leader.name)
+            let response = sendRequest(request, version: 9, at: leader.name)
             guard response?.responses.first?.partitionResponses.first?.errorCode == ErrorCode.none else { return false }
         }
         return true
     }
 
-    /// The brokers that lead the queue, and the states of its group.
+    /// The partition leader. `shareCoordinator` is the broker that persists the group's state.
     private var leader: Machine { cluster.leader(of: "jobs") ?? cluster.machines[0] }
-    private var states: Machine { cluster.leader(of: "__share_group_state") ?? cluster.machines[0] }
+    private var shareCoordinator: Machine { cluster.leader(of: "__share_group_state") ?? cluster.machines[0] }
 
-    private func ask<Request: RequestMessage>(_ request: Request, version: Int16, at node: String) -> Request.Response? {
-        Peer("operator", world, internet, to: SocketAddress(host: node, port: 9092)).ask(request, version: version, in: world)
+    private func sendRequest<Request: RequestMessage>(_ request: Request, version: Int16, at node: String) -> Request
+        .Response?
+    {
+        Peer("operator", simulator: simulator, internet: internet, to: SocketAddress(host: node, port: 9092))
+            .sendRequest(request, version: version, in: simulator)
     }
 
     private func worker(_ name: String, at node: Machine) -> ShareWorker {
-        let worker = ShareWorker(name, topicId, world, Peer(name, world, internet, to: SocketAddress(host: node.name, port: 9092)))
+        let worker = ShareWorker(
+            name, topicId: topicId, simulator: simulator,
+            peer: Peer(name, simulator: simulator, internet: internet, to: SocketAddress(host: node.name, port: 9092)))
         worker.begin()
         return worker
     }

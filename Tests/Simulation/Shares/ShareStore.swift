@@ -1,5 +1,5 @@
-// What is stored of a share partition, by the rules of its coordinator: leaders of earlier epochs are refused, and of two states of a record
-// that with more deliveries holds, then the later one.
+// A model of a share partition's persisted state. It fences earlier leader epochs. Of two states for a record, the
+// higher delivery count wins, then the more advanced state.
 
 import Basics
 import Shares
@@ -18,7 +18,8 @@ struct ShareStore {
         var state = ShareState(stateEpoch: 1, startOffset: startOffset)
         for offset in records.keys.sorted() {
             guard var batch = records[offset] else { continue }
-            (batch.first, batch.last) = (offset, offset)
+            batch.first = offset
+            batch.last = offset
             state.batches.append(batch)
         }
         return state

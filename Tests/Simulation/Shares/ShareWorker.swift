@@ -1,4 +1,4 @@
-// A worker of the group `workers` with a connection to one broker. It accepts each job that it gets, and notes what it is told.
+// A consumer in the share group `workers`, connected to one broker. It accepts every record and keeps the results.
 
 import Basics
 import WireProtocol
@@ -6,7 +6,7 @@ import WireProtocol
 final class ShareWorker {
     private let name: String
     private let topicId: Uuid
-    private let world: World
+    private let simulator: Simulator
     private let peer: Peer
     private var epoch: Int32 = 0
     private(set) var deliveries: [(offset: Int64, time: Int64)] = []
@@ -15,8 +15,11 @@ final class ShareWorker {
     /// The errors of fetches.
     private(set) var errors: [ErrorCode] = []
 
-    init(_ name: String, _ topicId: Uuid, _ world: World, _ peer: Peer) {
-        (self.name, self.topicId, self.world, self.peer) = (name, topicId, world, peer)
+    init(_ name: String, topicId: Uuid, simulator: Simulator, peer: Peer) {
+        self.name = name
+        self.topicId = topicId
+        self.simulator = simulator
+        self.peer = peer
     }
 
     func begin() {
@@ -32,8 +35,13 @@ final class ShareWorker {
 
     private func fetch() {
         let request = ShareFetchRequest {
-            ($0.groupId, $0.memberId, $0.shareSessionEpoch) = ("workers", name, epoch)
-            ($0.maxWaitMs, $0.minBytes, $0.maxRecords, $0.batchSize) = (500, 1, 10, 10)
+            $0.groupId = "workers"
+            $0.memberId = name
+            $0.shareSessionEpoch = epoch
+            $0.maxWaitMs = 500
+            $0.minBytes = 1
+            $0.maxRecords = 10
+            $0.batchSize = 10
             guard epoch == 0 else { return }
             $0.topics = [
                 ShareFetchRequest.FetchTopic {
@@ -48,15 +56,17 @@ final class ShareWorker {
             let partitions = response.responses.flatMap(\.partitions)
             errors += partitions.map(\.errorCode).filter(\.isError)
             let ranges = partitions.flatMap(\.acquiredRecords).map { $0.firstOffset...$0.lastOffset }
-            deliveries += ranges.joined().map { ($0, world.now) }
-            world.addTrace("\(name) got \(ranges) \(partitions.map(\.errorCode))")
+            deliveries += ranges.joined().map { ($0, simulator.now) }
+            simulator.addTrace("\(name) got \(ranges) \(partitions.map(\.errorCode))")
             if ranges.isEmpty { peer.loop.enter(after: 100_000_000) { self.fetch() } } else { accept(ranges) }
         }
     }
 
     private func accept(_ ranges: [ClosedRange<Int64>]) {
         let request = ShareAcknowledgeRequest {
-            ($0.groupId, $0.memberId, $0.shareSessionEpoch) = ("workers", name, epoch)
+            $0.groupId = "workers"
+            $0.memberId = name
+            $0.shareSessionEpoch = epoch
             $0.topics = [
                 ShareAcknowledgeRequest.AcknowledgeTopic {
                     $0.topicId = topicId
@@ -64,7 +74,9 @@ final class ShareWorker {
                         ShareAcknowledgeRequest.AcknowledgePartition {
                             $0.acknowledgementBatches = ranges.map { range in
                                 ShareAcknowledgeRequest.AcknowledgementBatch {
-                                    ($0.firstOffset, $0.lastOffset, $0.acknowledgeTypes) = (range.lowerBound, range.upperBound, [1])
+                                    $0.firstOffset = range.lowerBound
+                                    $0.lastOffset = range.upperBound
+                                    $0.acknowledgeTypes = [1]
                                 }
                             }
                         }
@@ -76,8 +88,8 @@ final class ShareWorker {
         peer.call(request, version: 2) { [self] response in
             guard let response, !response.errorCode.isError else { return beginAgain() }
             let code = response.responses.first?.partitions.first?.errorCode
-            world.addTrace("\(name) is told \(String(describing: code)) of \(ranges)")
-            if code == ErrorCode.none { for offset in ranges.joined() { confirmed[offset] = world.now } }
+            simulator.addTrace("\(name) is told \(String(describing: code)) of \(ranges)")
+            if code == ErrorCode.none { for offset in ranges.joined() { confirmed[offset] = simulator.now } }
             fetch()
         }
     }

@@ -1,22 +1,22 @@
-// A world of one partition in one share group: the window of its leader, members that take records, work, fail, stall and vanish, a log that
-// grows, is compacted and loses its start, a store whose answers get lost, and a topic for dead letters that is full at times. Leaders die
-// between any two steps, and what they have sent may still arrive. Then the faults stop, and everything must be done. `ShareOracle` has what
-// must be true.
+// Simulates one `SharePartition`. Members acquire records, fail, stall and disconnect; the log grows, is compacted and
+// is trimmed by retention; state writes lose their responses; and the dead-letter topic is sometimes full. Leaders
+// crash between any two steps, and their last write may still arrive. After the faults, all records must complete.
+// `ShareOracle` checks the invariants.
 
 import Basics
 import Coordination
 import Shares
 
-package final class ShareWorld {
+package final class ShareScenario {
     struct Member {
         let number: Int
         var holder: Int32
-        /// What the member believes to have.
+        /// The records that the member believes it has acquired.
         var records: [Int64] = []
     }
 
     /// Acknowledgements of a member that wait for the store.
-    struct Said {
+    struct UnpersistedAcks {
         var member: Int
         var acknowledgements: [ShareAcknowledgement]
         var time: Instant
@@ -31,26 +31,26 @@ package final class ShareWorld {
     var settings = ShareSettings()
     var window: SharePartition
     var leaderEpoch: Int32 = 1
-    /// Where the group begins: with the first record, or with those that come after the decision.
+    /// Whether the group starts at the latest offset instead of the earliest.
     let beginsAtEnd: Bool
     var members: [Member] = []
     var lastHolder: Int32 = 0
-    var waiting: [Said] = []
+    var waiting: [UnpersistedAcks] = []
     /// The write that is under way, with the acknowledgements that wait for it.
-    var write: (content: ShareWrite, said: [Said])?
+    var write: (content: ShareWrite, said: [UnpersistedAcks])?
     private(set) var trace: [String] = []
     private var hash: UInt64 = 0
     private var steps = 0
 
     private init(seed: UInt64) {
         random = SeededRandom(seed: seed)
-        window = SharePartition(startOffset: 0, stateEpoch: 1, settings)
+        window = SharePartition(startOffset: 0, stateEpoch: 1, settings: settings)
         beginsAtEnd = Bool.random(using: &random)
         let picks = (0..<7).map { _ in Int.random(in: 0...9, using: &random) }
         settings.deliveryCountLimit = Int16(2 + picks[0] % 5)
         settings.lockDuration = .milliseconds([1000, 5000, 30_000][picks[1] % 3])
-        settings.windowMax = [5, 40, 200][picks[2] % 3]
-        settings.delayedMax = 30
+        settings.maxInFlight = [5, 40, 200][picks[2] % 3]
+        settings.maxDelayed = 30
         settings.hasDeadLetters = picks[3] < 5
         settings.isOrderedByKey = picks[4] < 3
         settings.hasPriorities = picks[5] < 2
@@ -66,16 +66,19 @@ package final class ShareWorld {
         oracle.storesDelays = settings.retry.freesWindow
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let world = ShareWorld(seed: seed)
-        world.run()
+        let scenario = ShareScenario(seed: seed)
+        scenario.run()
         return ProduceAndFetch.SimulationOutcome(
-            violations: world.oracle.violations, trace: world.trace, traceHash: world.hash, events: world.steps,
-            simulatedSeconds: Double(world.now.nanoseconds) / 1e9)
+            violations: scenario.oracle.violations, trace: scenario.trace, traceHash: scenario.hash,
+            events: scenario.steps,
+            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
     }
 
-    var moment: Moment { Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000)) }
+    var moment: Moment {
+        Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000))
+    }
 
     func number(in range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     func chance(_ percent: Int) -> Bool { number(in: 0...99) < percent }
@@ -87,13 +90,13 @@ package final class ShareWorld {
         trace.append(line)
     }
 
-    // MARK: The course of a world
+    // MARK: Phases
 
     private func run() {
         _ = store.read(leaderEpoch: leaderEpoch)
         for _ in 0..<number(in: 100...800) {
             step()
-            oracle.check(window, store, log, now: now)
+            oracle.check(window, store: store, log: log, now: now)
             guard oracle.violations.isEmpty else { return }
         }
         finish()
@@ -132,7 +135,7 @@ package final class ShareWorld {
             now = max(now, deadline)
             oracle.expire(at: now)
             let returned = window.expire(moment)
-            record("expired \(returned.lostCount)")
+            record("expired \(returned.revokedCount)")
         }
         now = end
         oracle.expire(at: now)
@@ -163,14 +166,15 @@ package final class ShareWorld {
             beginWrite()
             finishWrite(isHealthy: true)
             writeDeadLetters(isHealthy: true)
-            oracle.check(window, store, log, now: now)
+            oracle.check(window, store: store, log: log, now: now)
             guard oracle.violations.isEmpty else { return }
             if window.startOffset >= lastRecord, !window.needsWrite { return }
             pass(.milliseconds(500))
         }
-        oracle.violate("the window stays at \(window.startOffset), and the log ends at \(log.end): \(window.counts)")
+        oracle.recordViolation(
+            "the window stays at \(window.startOffset), and the log ends at \(log.end): \(window.counts)")
     }
 
-    /// The offset behind the last record that members can get.
-    private var lastRecord: Int64 { log.batches.last { !$0.isVoid }.map { $0.last + 1 } ?? 0 }
+    /// The offset after the last deliverable record.
+    private var lastRecord: Int64 { log.batches.last { !$0.isSkipped }.map { $0.last + 1 } ?? 0 }
 }

@@ -1,4 +1,4 @@
-// A member of a simulated streams group, and what it does: heartbeats as those of Java's client, counting, revoking and leaving.
+// A member of a simulated streams group. It heartbeats like the Java client, counts records, revokes tasks and leaves.
 
 import Basics
 import Coordination
@@ -12,40 +12,55 @@ final class StreamsThread {
     /// It revokes nothing until the coordinator has removed it once.
     var hangs: Bool
     var epoch: Int32 = 0
-    /// The tasks that it has open, and those that it was last told. It opens tasks at once, and closes them later.
+    /// The open tasks. The member opens newly assigned tasks immediately and closes revoked ones later.
     var tasks: Tasks = [:]
-    var told: Tasks = [:]
+    var assigned: Tasks = [:]
     /// The tasks that the coordinator knows of; nil after a heartbeat without a response.
     var reported: Tasks?
     /// The next record of each active task; nil while it has to ask for the committed offset.
     var positions: [TaskId: Int64] = [:]
     /// When it has last got a response, and the heartbeats without one since then.
-    var heard: Instant
+    var lastResponse: Instant
     var lostCount = 0
     /// The last part of its address, which may change.
     var address = 1
     var stalledUntil = Instant(nanoseconds: 0)
 
-    init(_ id: String, process: String, instance: String?, hangs: Bool, _ now: Instant) {
-        (self.id, self.process, self.instance, self.hangs, heard) = (id, process, instance, hangs, now)
+    init(_ id: String, process: String, instance: String?, hangs: Bool, now: Instant) {
+        self.id = id
+        self.process = process
+        self.instance = instance
+        self.hangs = hangs
+        lastResponse = now
     }
 
     var client: GroupClient { GroupClient(id: id, host: "/10.0.0.\(address)", version: 9, newMemberId: .zero) }
 
     func heartbeat(epoch: Int32) -> StreamsGroupHeartbeatRequest {
         StreamsGroupHeartbeatRequest {
-            ($0.groupId, $0.memberId, $0.instanceId, $0.memberEpoch) = (StreamsWorld.group, id, instance, epoch)
+            $0.groupId = StreamsScenario.group
+            $0.memberId = id
+            $0.instanceId = instance
+            $0.memberEpoch = epoch
             if epoch == 0 || epoch > 0 && reported != tasks {
-                ($0.activeTasks, $0.standbyTasks, $0.warmupTasks) = (tasks.listed(.active), tasks.listed(.standby), [])
+                $0.activeTasks = tasks.listed(.active)
+                $0.standbyTasks = tasks.listed(.standby)
+                $0.warmupTasks = []
             }
             guard epoch == 0 else { return }
-            ($0.rebalanceTimeoutMs, $0.processId, $0.topology) = (hangs ? 20_000 : .max, process, StreamsThread.topology)
+            $0.rebalanceTimeoutMs = hangs ? 20_000 : .max
+            $0.processId = process
+            $0.topology = StreamsThread.topology
         }
     }
 
     private static let topology = StreamsGroupHeartbeatRequest.Topology {
         $0.subtopologies = [
-            .init { ($0.subtopologyId, $0.sourceTopics, $0.repartitionSinkTopics) = ("0", ["words"], ["repartition"]) },
+            .init {
+                $0.subtopologyId = "0"
+                $0.sourceTopics = ["words"]
+                $0.repartitionSinkTopics = ["repartition"]
+            },
             .init {
                 $0.subtopologyId = "1"
                 $0.repartitionSourceTopics = [.init { $0.name = "repartition" }]
@@ -55,51 +70,63 @@ final class StreamsThread {
     }
 }
 
-extension StreamsWorld {
+extension StreamsScenario {
     private func isAwake(_ member: StreamsThread) -> Bool { member.stalledUntil <= now || !hasFaults }
 
-    func beat(_ member: StreamsThread) {
+    func sendHeartbeat(_ member: StreamsThread) {
         guard isAwake(member) else { return }
         if chance(4) { member.address += 1 }
-        let (request, client) = (member.heartbeat(epoch: member.epoch), member.client)
-        let before = coordinator.core.streamsGroup(StreamsWorld.group)?.members[member.id]?.assigned ?? [:]
-        let reply = decide { $0.streamsGroupHeartbeat(request, client, $1, $2) }
+        let request = member.heartbeat(epoch: member.epoch)
+        let client = member.client
+        let before = coordinator.core.streamsGroup(StreamsScenario.group)?.members[member.id]?.assigned ?? [:]
+        let reply = decide { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
         creations += reply?.topicsToCreate ?? []
         guard let response = reply?.response, !chance(5) else {
-            (member.lostCount, member.reported) = (member.lostCount + 1, nil)
+            member.lostCount += 1
+            member.reported = nil
             return record("\(member.id) gets no response")
         }
-        guard response.errorCode == .none else { return handleError(response.errorCode, member) }
-        if response.memberEpoch < member.epoch { violate("the epoch of \(member.id) fell from \(member.epoch)") }
-        (member.epoch, member.heard, member.lostCount, member.reported) = (response.memberEpoch, now, 0, member.tasks)
-        guard let active = response.activeTasks else { return }
-        member.told = Tasks(active: active, standby: response.standbyTasks ?? [], warmup: response.warmupTasks ?? [])
-        if isPaused, member.told.contains(where: { before[$0.key] != $0.value }) {
-            violate("\(member.id) gets tasks during a pause")
+        guard response.errorCode == .none else { return handleError(response.errorCode, member: member) }
+        if response.memberEpoch < member.epoch {
+            recordViolation("the epoch of \(member.id) fell from \(member.epoch)")
         }
-        member.tasks.merge(member.told) { $0 == .active ? $0 : $1 }
-        record("\(member.id) is told \(member.told.count) tasks in epoch \(member.epoch)")
+        (member.epoch, member.lastResponse, member.lostCount, member.reported) = (
+            response.memberEpoch, now, 0, member.tasks
+        )
+        guard let active = response.activeTasks else { return }
+        member.assigned = Tasks(
+            active: active, standby: response.standbyTasks ?? [], warmup: response.warmupTasks ?? [])
+        if isPaused, member.assigned.contains(where: { before[$0.key] != $0.value }) {
+            recordViolation("\(member.id) gets tasks during a pause")
+        }
+        member.tasks.merge(member.assigned) { $0 == .active ? $0 : $1 }
+        record("\(member.id) is told \(member.assigned.count) tasks in epoch \(member.epoch)")
     }
 
-    private func handleError(_ code: ErrorCode, _ member: StreamsThread) {
+    private func handleError(_ code: ErrorCode, member: StreamsThread) {
         record("\(member.id) is refused: \(code)")
         // The coordinator has not heard its predecessor leave, and keeps the instance id for the rest of that session.
         if code == .unreleasedInstanceId { return }
-        let isRemoved = code == .unknownMemberId && (member.hangs || now - member.heard >= .seconds(45))
+        let isRemoved = code == .unknownMemberId && (member.hangs || now - member.lastResponse >= .seconds(45))
         let isBehind = code == .fencedMemberEpoch && member.lostCount > 1
-        if !isRemoved, !isBehind { violate("\(member.id) has sent its heartbeats, and is refused with \(code)") }
-        (member.epoch, member.tasks, member.told, member.positions) = (0, [:], [:], [:])
+        if !isRemoved, !isBehind {
+            recordViolation("\(member.id) has sent its heartbeats, and is refused with \(code)")
+        }
+        member.epoch = 0
+        member.tasks = [:]
+        member.assigned = [:]
+        member.positions = [:]
         if isRemoved { member.hangs = false }
     }
 
     /// Closes the tasks that the member shall not have any more.
     func revoke(_ member: StreamsThread) {
         guard isAwake(member), !member.hangs else { return }
-        for task in member.tasks.keys.sorted() where member.tasks[task] == .active && member.told[task] != .active {
+        for task in member.tasks.keys.sorted() where member.tasks[task] == .active && member.assigned[task] != .active {
             member.positions[task] = nil
             lateCommits.append((member, member.epoch, task))
         }
-        member.tasks = member.told
+        member.tasks = member.assigned
     }
 
     /// The member is killed or leaves. A static one may be started again.
@@ -109,8 +136,9 @@ extension StreamsWorld {
         let isBack = member.instance != nil && chance(70)
         if isBack { start(process: member.process, instance: member.instance) }
         guard member.epoch > 0, chance(60) else { return }
-        let (request, client) = (member.heartbeat(epoch: isBack ? -2 : -1), member.client)
-        _ = decide { $0.streamsGroupHeartbeat(request, client, $1, $2) }
+        let request = member.heartbeat(epoch: isBack ? -2 : -1)
+        let client = member.client
+        _ = decide { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
     }
 
     // MARK: Counting
@@ -120,12 +148,12 @@ extension StreamsWorld {
         guard isAwake(member) else { return }
         for task in member.tasks.keys.sorted() where member.tasks[task] == .active {
             let start = member.positions[task] ?? committedOffset(of: task)
-            let end = min(StreamsWorld.recordCount, start + (hasFaults ? 1 : 30))
+            let end = min(StreamsScenario.recordCount, start + (hasFaults ? 1 : 30))
             guard end > start else { continue }
             let before = committedOffset(of: task)
             let code = commit(end, of: task, by: member, epoch: member.epoch)
             if code == ErrorCode.none, start != before {
-                violate("\(member.id) has counted \(task) from \(start), not from \(before)")
+                recordViolation("\(member.id) has counted \(task) from \(start), not from \(before)")
             }
             // After an error it keeps what it has read, so that a member that has lost its task tries again.
             member.positions[task] = code == nil ? nil : code == ErrorCode.none ? end : start
@@ -137,25 +165,34 @@ extension StreamsWorld {
         guard let index = lateCommits.firstIndex(where: { $0.member.epoch > $0.epoch }) else { return }
         let late = lateCommits.remove(at: index)
         let code = commit(committedOffset(of: late.task), of: late.task, by: late.member, epoch: late.epoch)
-        if code == ErrorCode.none { violate("\(late.member.id) has committed for \(late.task), which it had revoked") }
+        if code == ErrorCode.none {
+            recordViolation("\(late.member.id) has committed for \(late.task), which it had revoked")
+        }
     }
 
     /// Nil if there is no response.
     private func commit(_ offset: Int64, of task: TaskId, by member: StreamsThread, epoch: Int32) -> ErrorCode? {
-        let topic = OffsetCommit.Topic(StreamsWorld.inputs[task.subtopology] ?? "", [.init(task.partition, offset: offset)])
-        let commit = OffsetCommit([topic], of: StreamsWorld.group, by: member.id, epoch: epoch)
+        let topic = OffsetCommit.Topic(
+            StreamsScenario.inputs[task.subtopology] ?? "", partitions: [.init(task.partition, offset: offset)])
+        let commit = OffsetCommit([topic], of: StreamsScenario.group, by: member.id, epoch: epoch)
         let client = member.client
-        return decide { $0.commitOffsets(commit, client, $1, $2) }?.first?.partitions.first?.error
+        return decide { $0.commitOffsets(commit, client: client, token: $1, moment: $2) }?.first?.partitions.first?
+            .error
     }
 
     func committedOffset(of task: TaskId) -> Int64 {
         var core = coordinator.core
         let token = ReplyToken<OffsetFetchResponse.OffsetFetchResponseGroup>(RequestNumber(0))
-        let asked = OffsetFetchRequest.OffsetFetchRequestGroup {
-            $0.groupId = StreamsWorld.group
-            $0.topics = [.init { ($0.name, $0.partitionIndexes) = (StreamsWorld.inputs[task.subtopology] ?? "", [task.partition]) }]
+        let request = OffsetFetchRequest.OffsetFetchRequestGroup {
+            $0.groupId = StreamsScenario.group
+            $0.topics = [
+                .init {
+                    $0.name = StreamsScenario.inputs[task.subtopology] ?? ""
+                    $0.partitionIndexes = [task.partition]
+                }
+            ]
         }
-        let found = core.fetchOffsets(asked, requiresStable: true, token, moment).reply(to: token)
+        let found = core.fetchOffsets(request, requiresStable: true, token: token, moment: moment).reply(to: token)
         return max(0, found?.topics.first?.partitions.first?.committedOffset ?? 0)
     }
 }

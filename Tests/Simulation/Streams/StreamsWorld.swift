@@ -1,7 +1,6 @@
-// A world of one streams group that counts records: its coordinator, and processes whose members come, work, stall, hang, are killed and
-// come back. Coordinators die between any two steps, also with half of their records written, and their log is compacted. Responses are
-// lost and commits arrive late. Topics are missing, grow and are deleted; an operator pauses the group and changes its standbys. Then the
-// faults stop. What must be true:
+// Simulates a streams group that counts records. Members join, stall, hang, crash and return. Coordinators crash
+// between any two steps, even mid-write, and their log is compacted. Responses are lost and commits arrive late. Topics
+// are missing, grow and are deleted; an operator pauses the group and changes its standby count. Invariants:
 //
 // 1. No two members of the group run a task, and no two members of one process have it in any role.
 // 2. Each record is counted once: a commit that is accepted begins where the last one has ended.
@@ -18,7 +17,7 @@ import Groups
 import Records
 import WireProtocol
 
-package final class StreamsWorld {
+package final class StreamsScenario {
     static let group = "counts"
     /// The topic that the tasks of each subtopology read.
     static let inputs = ["0": "words", "1": "repartition"]
@@ -47,26 +46,30 @@ package final class StreamsWorld {
 
     private init(seed: UInt64) {
         random = SeededRandom(seed: seed)
-        coordinator = PartitionCoordinator(GroupCoordinator(image: image, settings: GroupSettings()), batchBytesMax: 1 << 20)
+        coordinator = PartitionCoordinator(
+            GroupCoordinator(image: image, settings: GroupSettings()), maxBatchBytes: 1 << 20)
         _ = coordinator.loaded(moment)
     }
 
-    /// Runs one world of this kind.
+    /// Runs the scenario with one seed.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        let world = StreamsWorld(seed: seed)
-        if !world.chance(20) { world.mendTopics() }
-        for _ in 0..<world.number(in: 50...600) where world.violations.isEmpty { world.step() }
-        if world.violations.isEmpty { world.finish() }
+        let scenario = StreamsScenario(seed: seed)
+        if !scenario.chance(20) { scenario.repairTopics() }
+        for _ in 0..<scenario.number(in: 50...600) where scenario.violations.isEmpty { scenario.step() }
+        if scenario.violations.isEmpty { scenario.finish() }
         return ProduceAndFetch.SimulationOutcome(
-            violations: world.violations, trace: world.trace, traceHash: world.hash, events: world.trace.count,
-            simulatedSeconds: Double(world.now.nanoseconds) / 1e9)
+            violations: scenario.violations, trace: scenario.trace, traceHash: scenario.hash,
+            events: scenario.trace.count,
+            simulatedSeconds: Double(scenario.now.nanoseconds) / 1e9)
     }
 
-    var moment: Moment { Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000)) }
+    var moment: Moment {
+        Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000))
+    }
 
     func number(in range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     func chance(_ percent: Int) -> Bool { hasFaults && number(in: 0...99) < percent }
-    func violate(_ text: String) { violations.append(text) }
+    func recordViolation(_ text: String) { violations.append(text) }
 
     func record(_ event: String) {
         let line = "\(now.nanoseconds / 1_000_000) \(event)"
@@ -74,13 +77,13 @@ package final class StreamsWorld {
         trace.append(line)
     }
 
-    // MARK: The course of a world
+    // MARK: Phases
 
     private func step() {
         pass(.milliseconds(Int64(chance(2) ? number(in: 0...30_000) : number(in: 0...600))))
         let member = members.isEmpty ? nil : members[number(in: 0...members.count - 1)]
         switch number(in: 0...199) {
-        case 0..<90: member.map(beat)
+        case 0..<90: member.map(sendHeartbeat)
         case 90..<120: member.map(revoke)
         case 120..<150: member.map(work)
         case 150..<162: if members.count < 6 { start(process: "p\(number(in: 1...4))", instance: nil) }
@@ -88,12 +91,12 @@ package final class StreamsWorld {
         case 168..<171: member?.stalledUntil = now + .seconds(Int64(number(in: 1...90)))
         case 171..<177: replaceCoordinator(isClean: true)
         case 177..<185: sendLateCommit()
-        case 185..<193: mendTopics()
+        case 185..<193: repairTopics()
         case 193: resize("words", to: min(6, partitionCount("words") + 1))
         case 194: deleteChangelog()
         case 195..<197:
             standbyCount = number(in: 0...2)
-            configure("streams.num.standby.replicas", "\(standbyCount)")
+            configure("streams.num.standby.replicas", value: "\(standbyCount)")
         default: pause(!isPaused && chance(50))
         }
         checkOwners()
@@ -103,8 +106,9 @@ package final class StreamsWorld {
     func start(process: String, instance: String?) {
         memberCount += 1
         let member = StreamsThread(
-            "m\(memberCount)", process: process, instance: instance ?? (chance(30) ? "i\(memberCount)" : nil), hangs: chance(10),
-            now)
+            "m\(memberCount)", process: process, instance: instance ?? (chance(30) ? "i\(memberCount)" : nil),
+            hangs: chance(10),
+            now: now)
         members.append(member)
         record("\(member.id) starts in \(process)")
     }
@@ -120,14 +124,15 @@ package final class StreamsWorld {
     }
 
     private func checkOwners() {
-        let group = coordinator.core.streamsGroup(StreamsWorld.group)
+        let group = coordinator.core.streamsGroup(StreamsScenario.group)
         let known = members.filter { group?.members[$0.id] != nil }
         for (index, member) in known.enumerated() {
             for other in known[..<index] {
                 let shared = member.tasks.filter { task, role in
-                    other.tasks[task].map { member.process == other.process || role == .active && $0 == .active } ?? false
+                    other.tasks[task].map { member.process == other.process || role == .active && $0 == .active }
+                        ?? false
                 }
-                if let task = shared.keys.min() { violate("\(member.id) and \(other.id) both have \(task)") }
+                if let task = shared.keys.min() { recordViolation("\(member.id) and \(other.id) both have \(task)") }
             }
         }
     }
@@ -138,9 +143,9 @@ package final class StreamsWorld {
         pause(false)
         if members.isEmpty { start(process: "p1", instance: nil) }
         for _ in 0..<150 where violations.isEmpty {
-            mendTopics()
+            repairTopics()
             for member in members {
-                beat(member)
+                sendHeartbeat(member)
                 revoke(member)
                 work(member)
                 checkOwners()
@@ -148,23 +153,25 @@ package final class StreamsWorld {
             if unfinished == nil { return }
             pass(.seconds(2))
         }
-        if violations.isEmpty { violate("the group does not come to rest: \(unfinished ?? "")") }
+        if violations.isEmpty { recordViolation("the group does not come to rest: \(unfinished ?? "")") }
     }
 
-    /// What is not yet as it must be at the end.
+    /// Describes why the group has not converged, or nil if it has.
     private var unfinished: String? {
-        guard let group = coordinator.core.streamsGroup(StreamsWorld.group), group.stateName == "Stable",
+        guard let group = coordinator.core.streamsGroup(StreamsScenario.group), group.stateName == "Stable",
             Set(group.members.keys) == Set(members.map(\.id))
         else { return "it is not stable with the members that live" }
         let standbys = min(standbyCount, Set(members.map(\.process)).count - 1)
         for subtopology in ["0", "1"] {
             for partition in 0..<partitionCount("words") {
-                let task = TaskId(subtopology, Int32(clamping: partition))
+                let task = TaskId(subtopology, partition: Int32(clamping: partition))
                 let roles = members.compactMap { $0.tasks[task] }
                 guard roles.contains(.active), roles.count == 1 + (subtopology == "1" ? standbys : 0) else {
                     return "\(task) is \(roles)"
                 }
-                guard committedOffset(of: task) == StreamsWorld.recordCount else { return "\(task) has not counted all" }
+                guard committedOffset(of: task) == StreamsScenario.recordCount else {
+                    return "\(task) has not counted all"
+                }
             }
         }
         return nil
@@ -172,11 +179,12 @@ package final class StreamsWorld {
 
     // MARK: The coordinator
 
-    /// Lets the coordinator decide. Nil if it dies before its records are committed.
+    /// Runs a request on the coordinator. Returns nil if it crashes before committing its records.
     func decide<Reply>(_ body: (inout GroupCoordinator, ReplyToken<Reply>, Moment) -> GroupResult) -> Reply? {
         tokens += 1
-        let (token, moment) = (ReplyToken<Reply>(RequestNumber(tokens)), moment)
-        var replies = coordinator.request(token.request, moment) { body(&$0, token, moment) }
+        let token = ReplyToken<Reply>(RequestNumber(tokens))
+        let moment = moment
+        var replies = coordinator.request(token.request, moment: moment) { body(&$0, token, moment) }
         if chance(2) {
             if chance(50) { log += coordinator.takeBatches().flatMap(\.records) }
             replaceCoordinator(isClean: false)
@@ -200,15 +208,18 @@ package final class StreamsWorld {
             let keepsTombstones = chance(50)
             log = log.enumerated().filter { last[$1.key] == $0 && (keepsTombstones || $1.value != nil) }.map(\.element)
         }
-        let former = coordinator.core.streamsGroup(StreamsWorld.group)
-        coordinator = PartitionCoordinator(GroupCoordinator(image: image, settings: GroupSettings()), batchBytesMax: 1 << 20)
+        let former = coordinator.core.streamsGroup(StreamsScenario.group)
+        coordinator = PartitionCoordinator(
+            GroupCoordinator(image: image, settings: GroupSettings()), maxBatchBytes: 1 << 20)
         for plain in log {
-            guard let key = plain.key, let record = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
-            else { return violate("the log of the group cannot be read") }
-            coordinator.load(record, ofTransaction: nil, moment)
+            guard let key = plain.key,
+                let record = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })
+            else { return recordViolation("the log of the group cannot be read") }
+            coordinator.load(record, ofTransaction: nil, moment: moment)
         }
-        if isClean, let former, coordinator.core.streamsGroup(StreamsWorld.group)?.hasSameRecords(as: former) != true {
-            violate("the log has another group than the coordinator had")
+        if isClean, let former, coordinator.core.streamsGroup(StreamsScenario.group)?.hasSameRecords(as: former) != true
+        {
+            recordViolation("the log has another group than the coordinator had")
         }
         _ = coordinator.loaded(moment)
         _ = commit()
@@ -219,12 +230,15 @@ package final class StreamsWorld {
 
     private func partitionCount(_ name: String) -> Int { image.topic(named: name)?.partitions.count ?? 0 }
 
-    /// The controller creates what was asked for, and an operator makes the source, and lets internal topics grow with it.
-    private func mendTopics() {
+    /// The controller creates what was asked for, and an operator makes the source, and lets internal topics grow with
+    /// it.
+    private func repairTopics() {
         if partitionCount("words") == 0 { resize("words", to: number(in: 1...4)) }
         for topic in creations where !chance(20) { resize(topic.name, to: Int(topic.numPartitions)) }
         creations = []
-        for name in ["repartition", "changelog"] where partitionCount(name) > 0 { resize(name, to: partitionCount("words")) }
+        for name in ["repartition", "changelog"] where partitionCount(name) > 0 {
+            resize(name, to: partitionCount("words"))
+        }
     }
 
     /// Creates the topic if it does not exist. It never shrinks.
@@ -234,9 +248,21 @@ package final class StreamsWorld {
         let id = image.topicIds[name] ?? Uuid(high: 1, low: UInt64(image.endOffset.rawValue))
         let partitions = (first..<count).map { index in
             MetadataRecord.partition(
-                PartitionRecord { ($0.partitionId, $0.topicId, $0.replicas) = (Int32(clamping: index), id, [1]) })
+                PartitionRecord {
+                    $0.partitionId = Int32(clamping: index)
+                    $0.topicId = id
+                    $0.replicas = [1]
+                })
         }
-        apply((first == 0 ? [.topic(TopicRecord { ($0.name, $0.topicId) = (name, id) })] : []) + partitions)
+        apply(
+            (first == 0
+                ? [
+                    .topic(
+                        TopicRecord {
+                            $0.name = name
+                            $0.topicId = id
+                        })
+                ] : []) + partitions)
         record("\(name) has \(count) partitions")
     }
 
@@ -249,20 +275,27 @@ package final class StreamsWorld {
     private func pause(_ isPaused: Bool) {
         guard isPaused != self.isPaused else { return }
         self.isPaused = isPaused
-        configure(GroupSettings.pauseKey, isPaused ? "-1" : "0")
+        configure(GroupSettings.pauseKey, value: isPaused ? "-1" : "0")
     }
 
-    private func configure(_ key: String, _ value: String) {
+    private func configure(_ key: String, value: String) {
         apply([
-            .config(ConfigRecord { ($0.resourceType, $0.resourceName, $0.name, $0.value) = (32, StreamsWorld.group, key, value) })
+            .config(
+                ConfigRecord {
+                    $0.resourceType = 32
+                    $0.resourceName = StreamsScenario.group
+                    $0.name = key
+                    $0.value = value
+                })
         ])
         record("\(key)=\(value)")
     }
 
     private func apply(_ records: [MetadataRecord]) {
         for record in records { image.replay(record, at: image.endOffset) }
-        let (image, moment) = (image, moment)
-        _ = coordinator.step(moment) { $0.applyImage(image, moment) }
+        let image = image
+        let moment = moment
+        _ = coordinator.step(moment) { $0.applyImage(image, moment: moment) }
         _ = commit()
     }
 }

@@ -1,10 +1,10 @@
-// A producer of the older protocol, as all clients but Java's newest speak it: it adds the partitions to its transaction by itself, and keeps
-// its epoch over many transactions. The versions of its requests are chosen by chance.
+// A producer for transaction protocol version 1, which all but the newest Java clients use. It adds partitions
+// explicitly and keeps its epoch across transactions. Request versions are random.
 //
-// Up to three batches of a partition are in flight. After an abort that drops some, nobody knows which sequence number the log expects: the
-// producer asks for the next epoch (KIP-360), at once or when it begins the next transaction.
+// Up to three batches per partition are in flight. After an abort drops some, the next sequence number is unknown, so
+// the producer bumps its epoch (KIP-360), immediately or at the next transaction.
 //
-// The network holds back some requests until the transaction ends, or longer: their sender has repeated them then, or given them up.
+// Some requests are delayed until the transaction ends or later, after the producer has retried or abandoned them.
 
 import Basics
 import Bytes
@@ -13,8 +13,8 @@ import Environment
 import Records
 import WireProtocol
 
-final class OlderProducer: TransactionalProducer {
-    private static let inFlightMax = 3
+final class TransactionV1Producer: TransactionalProducer {
+    private static let maxInFlight = 3
     /// The first version of InitProducerId in which a producer names its present identity.
     private static let firstVersionWithIdentity: Int16 = 3
 
@@ -37,11 +37,11 @@ final class OlderProducer: TransactionalProducer {
     private let connections: VersionedConnections
     private let transactionalId: String
     private let timeout: Duration
-    private let chance: Chance
-    /// Whether the network may hold back requests: until the faults of the world end.
+    private let chance: RandomStream
+    /// Whether requests may be delayed. True until fault injection ends.
     private let mayHoldBack: () -> Bool
     /// Asks for the next epoch only when it begins the next transaction.
-    private let asksLate: Bool
+    private let bumpsEpochLate: Bool
     private let versions: (initialize: Int16, add: Int16, produce: Int16, end: Int16, offsets: Int16)
     private var identity: (id: Int64, epoch: Int16)?
     /// Whether the sequence numbers have a gap.
@@ -53,19 +53,23 @@ final class OlderProducer: TransactionalProducer {
     private var isAborting = false
     private var error: ClientError?
     /// Another process has the transactional id.
-    private var refusal: ClientError?
+    private var fencingError: ClientError?
     /// Requests that the network holds back.
     private var heldBack: [() -> Void] = []
     /// Called when nothing waits or is in flight, or the transaction has failed.
     private var whenDone: (() -> Void)?
 
     init(
-        _ client: ClusterClient, _ connections: VersionedConnections, _ transactionalId: String, _ chance: Chance,
+        _ client: ClusterClient, connections: VersionedConnections, transactionalId: String, chance: RandomStream,
         timeout: Duration, mayHoldBack: @escaping () -> Bool
     ) {
-        (self.client, self.connections, self.transactionalId) = (client, connections, transactionalId)
-        (self.timeout, self.chance, self.mayHoldBack) = (timeout, chance, mayHoldBack)
-        asksLate = chance.chance(50)
+        self.client = client
+        self.connections = connections
+        self.transactionalId = transactionalId
+        self.timeout = timeout
+        self.chance = chance
+        self.mayHoldBack = mayHoldBack
+        bumpsEpochLate = chance.chance(50)
         versions = (
             Int16(chance.number(in: 0...4)), Int16(chance.number(in: 0...3)), Int16(chance.number(in: 3...11)),
             Int16(chance.number(in: 0...4)), Int16(chance.number(in: 3...4))
@@ -74,21 +78,21 @@ final class OlderProducer: TransactionalProducer {
 
     private var loop: any EventLoop { client.loop }
 
-    private func after(_ milliseconds: Int64, _ action: @escaping () -> Void) {
-        _ = loop.schedule(at: loop.now + .milliseconds(milliseconds), action)
+    private func after(_ milliseconds: Int64, action: @escaping () -> Void) {
+        _ = loop.schedule(at: loop.now + .milliseconds(milliseconds), action: action)
     }
 
     // MARK: Identity
 
     func begin(deadline: Instant, completion: @escaping ResultHandler<Void>) {
-        let present = versions.initialize >= OlderProducer.firstVersionWithIdentity ? identity : nil
+        let present = versions.initialize >= TransactionV1Producer.firstVersionWithIdentity ? identity : nil
         let request = InitProducerIdRequest {
             $0.transactionalId = transactionalId
             $0.transactionTimeoutMs = Int32(clamping: timeout.wholeMilliseconds)
             $0.producerId = present?.id ?? -1
             $0.producerEpoch = present?.epoch ?? -1
         }
-        ask(request, version: versions.initialize, deadline, code: \.errorCode) { [self] result in
+        sendRequest(request, version: versions.initialize, deadline: deadline, code: \.errorCode) { [self] result in
             if case .success(let response) = result {
                 identity = (response.producerId, response.producerEpoch)
                 needsNextEpoch = false
@@ -98,12 +102,13 @@ final class OlderProducer: TransactionalProducer {
         }
     }
 
-    private func ask<Request: RequestMessage>(
-        _ request: Request, version: Int16, _ deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
+    private func sendRequest<Request: RequestMessage>(
+        _ request: Request, version: Int16, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping (Result<Request.Response, ClientError>) -> Void
     ) {
-        connections.ask(
-            request, version: version, .transactions, transactionalId, deadline, code: { $0[keyPath: code] }, completion: completion
+        connections.sendRequest(
+            request, version: version, kind: .transactions, key: transactionalId, deadline: deadline,
+            code: { $0[keyPath: code] }, completion: completion
         )
     }
 
@@ -135,7 +140,9 @@ final class OlderProducer: TransactionalProducer {
 
     private func dropUnsent() {
         for partition in queues.keys {
-            if queues[partition]?.batches.contains(where: { $0.bytes != nil && !$0.isInFlight }) ?? false { needsNextEpoch = true }
+            if queues[partition]?.batches.contains(where: { $0.bytes != nil && !$0.isInFlight }) ?? false {
+                needsNextEpoch = true
+            }
             queues[partition]?.batches.removeAll { !$0.isInFlight }
         }
     }
@@ -146,7 +153,7 @@ final class OlderProducer: TransactionalProducer {
             return begin(deadline: loop.now + .seconds(20)) { [self] result in
                 isAdding = false
                 guard case .failure(let error) = result else { return proceed() }
-                if case .refused = error { refusal = error }
+                if case .refused = error { fencingError = error }
                 fail(error)
             }
         }
@@ -157,12 +164,14 @@ final class OlderProducer: TransactionalProducer {
             $0.v3AndBelowTopics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }.map {
                 topic, partitions in
                 AddPartitionsToTxnRequest.AddPartitionsToTxnTopic {
-                    ($0.name, $0.partitions) = (topic, partitions.map(\.partition))
+                    $0.name = topic
+                    $0.partitions = partitions.map(\.partition)
                 }
             }
         }
-        connections.ask(
-            request, version: versions.add, .transactions, transactionalId, loop.now + .seconds(10),
+        connections.sendRequest(
+            request, version: versions.add, kind: .transactions, key: transactionalId,
+            deadline: loop.now + .seconds(10),
             code: { response in
                 response.resultsByTopicV3AndBelow.lazy.flatMap(\.resultsByPartition).map(\.partitionErrorCode).first(
                     where: \.isError)
@@ -184,11 +193,12 @@ final class OlderProducer: TransactionalProducer {
 
     private func sendBatches(to partition: TopicPartition) {
         guard let identity, var queue = queues[partition] else { return }
-        for (index, batch) in queue.batches.prefix(OlderProducer.inFlightMax).enumerated() where !batch.isInFlight {
-            // Behind a failed one the others would only fail, too.
+        for (index, batch) in queue.batches.prefix(TransactionV1Producer.maxInFlight).enumerated()
+        where !batch.isInFlight {
+            // Batches after a failed one would fail too.
             if index > 0, queue.batches[..<index].contains(where: \.hasFailed) { break }
             if batch.bytes == nil {
-                batch.bytes = encode(batch.value, identity, sequence: queue.nextSequence)
+                batch.bytes = encode(batch.value, identity: identity, sequence: queue.nextSequence)
                 queue.nextSequence += 1
             }
             batch.isInFlight = true
@@ -197,10 +207,12 @@ final class OlderProducer: TransactionalProducer {
         }
     }
 
-    private func encode(_ value: ByteSlice, _ identity: (id: Int64, epoch: Int16), sequence: Int32) -> ByteSlice {
+    private func encode(_ value: ByteSlice, identity: (id: Int64, epoch: Int16), sequence: Int32) -> ByteSlice {
         var builder = RecordBatchBuilder()
         builder.isTransactional = true
-        (builder.producerId, builder.producerEpoch, builder.baseSequence) = (identity.id, identity.epoch, sequence)
+        builder.producerId = identity.id
+        builder.producerEpoch = identity.epoch
+        builder.baseSequence = sequence
         builder.append(timestamp: client.environment.clock.wallClock, key: nil, value: value)
         guard let bytes = try? builder.finish() else { preconditionFailure("a short batch that cannot be encoded") }
         return bytes
@@ -210,13 +222,16 @@ final class OlderProducer: TransactionalProducer {
         let leader = client.metadata.leader(of: partition).flatMap { client.metadata.broker($0)?.address }
         guard let leader, let bytes = batch.bytes else { return retry(batch, of: partition) }
         let request = ProduceRequest {
-            ($0.transactionalId, $0.acks, $0.timeoutMs) = (transactionalId, -1, 2000)
+            $0.transactionalId = transactionalId
+            $0.acks = -1
+            $0.timeoutMs = 2000
             $0.topicData = [
                 ProduceRequest.TopicProduceData {
                     $0.name = partition.topic
                     $0.partitionData = [
                         ProduceRequest.PartitionProduceData {
-                            ($0.index, $0.records) = (partition.partition, .bytes(bytes))
+                            $0.index = partition.partition
+                            $0.records = .bytes(bytes)
                         }
                     ]
                 }
@@ -224,11 +239,11 @@ final class OlderProducer: TransactionalProducer {
         }
         guard !mayHoldBack() || !chance.chance(10) else {
             heldBack.append { [self] in
-                // What its leader asks the coordinator then, and the markers, may overtake each other.
+                // Make the leader's verification request race with the transaction markers.
                 if chance.chance(50) {
                     connections.slow(leader.host, by: 20_000)
                 } else {
-                    connections.slowAnswers(ofCoordinatorOf: transactionalId, to: leader.host, by: 100_000)
+                    connections.slowResponses(ofCoordinatorOf: transactionalId, to: leader.host, by: 100_000)
                 }
                 connections.send(request, version: versions.produce, at: leader)
             }
@@ -256,13 +271,16 @@ final class OlderProducer: TransactionalProducer {
         proceed()
     }
 
-    private func remove(_ batch: Batch, from partition: TopicPartition) { queues[partition]?.batches.removeAll { $0 === batch } }
+    private func remove(_ batch: Batch, from partition: TopicPartition) {
+        queues[partition]?.batches.removeAll { $0 === batch }
+    }
 
     private func retry(_ batch: Batch, of partition: TopicPartition) {
         batch.hasFailed = true
         client.refreshMetadata(topics: [partition.topic], deadline: loop.now + .seconds(2)) { [self] _ in
             after(50) { [self] in
-                (batch.isInFlight, batch.hasFailed) = (false, false)
+                batch.isInFlight = false
+                batch.hasFailed = false
                 proceed()
             }
         }
@@ -274,45 +292,53 @@ final class OlderProducer: TransactionalProducer {
         _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
         completion: @escaping ResultHandler<Void>
     ) {
-        // The offsets go with the generation that has read them: in a later one their partitions may belong to another member.
-        add(offsets, of: consumer.settings.group, as: consumer.identity, deadline, completion)
+        // The offsets go with the generation that has read them: in a later one their partitions may belong to another
+        // member.
+        add(offsets, of: consumer.settings.group, as: consumer.identity, deadline: deadline, completion: completion)
     }
 
     private func add(
-        _ offsets: [TopicPartition: Offset], of group: String, as member: MemberIdentity, _ deadline: Instant,
-        _ completion: @escaping ResultHandler<Void>
+        _ offsets: [TopicPartition: Offset], of group: String, as member: MemberIdentity, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
     ) {
         guard !isAdding else {
-            // Perhaps it gets its next epoch.
-            return after(10) { self.add(offsets, of: group, as: member, deadline, completion) }
+            // An epoch bump may be in progress.
+            return after(10) { self.add(offsets, of: group, as: member, deadline: deadline, completion: completion) }
         }
         guard let identity else { return completion(.failure(.invalid("there is no identity"))) }
         let request = AddOffsetsToTxnRequest {
-            ($0.transactionalId, $0.groupId) = (transactionalId, group)
-            ($0.producerId, $0.producerEpoch) = (identity.id, identity.epoch)
+            $0.transactionalId = transactionalId
+            $0.groupId = group
+            $0.producerId = identity.id
+            $0.producerEpoch = identity.epoch
         }
         hasOffsets = true
-        ask(request, version: versions.add, deadline, code: \.errorCode) { [self] result in
+        sendRequest(request, version: versions.add, deadline: deadline, code: \.errorCode) { [self] result in
             if case .failure(let error) = result { return completion(.failure(error)) }
             let commit = TxnOffsetCommitRequest {
-                ($0.transactionalId, $0.groupId) = (transactionalId, group)
-                ($0.producerId, $0.producerEpoch) = (identity.id, identity.epoch)
-                ($0.memberId, $0.generationIdOrMemberEpoch) = (member.memberId, member.generation)
+                $0.transactionalId = transactionalId
+                $0.groupId = group
+                $0.producerId = identity.id
+                $0.producerEpoch = identity.epoch
+                $0.memberId = member.memberId
+                $0.generationIdOrMemberEpoch = member.generation
                 $0.groupInstanceId = member.instanceId
-                $0.topics = Dictionary(grouping: offsets, by: \.key.topic).sorted { $0.key < $1.key }.map { topic, offsets in
+                $0.topics = Dictionary(grouping: offsets, by: \.key.topic).sorted { $0.key < $1.key }.map {
+                    topic, offsets in
                     TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic {
                         $0.name = topic
                         $0.partitions = offsets.sorted { $0.key < $1.key }.map { partition, offset in
                             TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition {
-                                ($0.partitionIndex, $0.committedOffset) = (partition.partition, offset.rawValue)
+                                $0.partitionIndex = partition.partition
+                                $0.committedOffset = offset.rawValue
                                 $0.committedMetadata = ""
                             }
                         }
                     }
                 }
             }
-            connections.ask(
-                commit, version: versions.offsets, .group, group, deadline,
+            connections.sendRequest(
+                commit, version: versions.offsets, kind: .group, key: group, deadline: deadline,
                 code: { $0.topics.lazy.flatMap(\.partitions).map(\.errorCode).first(where: \.isError) ?? .none }
             ) { completion($0.map { _ in }) }
         }
@@ -323,7 +349,7 @@ final class OlderProducer: TransactionalProducer {
     func commit(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         whenDone = { [self] in
             if let error { return completion(.failure(error)) }
-            end(isCommitted: true, deadline, completion)
+            end(isCommitted: true, deadline: deadline, completion: completion)
         }
         proceed()
     }
@@ -331,28 +357,30 @@ final class OlderProducer: TransactionalProducer {
     func abort(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         isAborting = true
         whenDone = { [self] in
-            if let refusal { return completion(.failure(refusal)) }
-            end(isCommitted: false, deadline) { [self] result in
-                guard case .success = result, needsNextEpoch, !asksLate else { return completion(result) }
+            if let fencingError { return completion(.failure(fencingError)) }
+            end(isCommitted: false, deadline: deadline) { [self] result in
+                guard case .success = result, needsNextEpoch, !bumpsEpochLate else { return completion(result) }
                 begin(deadline: deadline, completion: completion)
             }
         }
         proceed()
     }
 
-    private func end(isCommitted: Bool, _ deadline: Instant, _ completion: @escaping ResultHandler<Void>) {
+    private func end(isCommitted: Bool, deadline: Instant, completion: @escaping ResultHandler<Void>) {
         let isEmpty = added.isEmpty && !hasOffsets
         guard !isEmpty, let identity else {
             reset()
             return completion(.success(()))
         }
         let request = EndTxnRequest {
-            ($0.transactionalId, $0.committed) = (transactionalId, isCommitted)
-            ($0.producerId, $0.producerEpoch) = (identity.id, identity.epoch)
+            $0.transactionalId = transactionalId
+            $0.committed = isCommitted
+            $0.producerId = identity.id
+            $0.producerEpoch = identity.epoch
         }
         releaseHeldBack { [self] in
-            ask(request, version: versions.end, deadline, code: \.errorCode) { [self] result in
-                // Without an answer only a new identity tells whether the transaction has ended.
+            sendRequest(request, version: versions.end, deadline: deadline, code: \.errorCode) { [self] result in
+                // Without a response, only InitProducerId ensures that the transaction has ended.
                 if case .failure(.timedOut) = result { self.identity = nil }
                 if self.identity == nil || result.isSuccess { reset() }
                 completion(result.map { _ in })
@@ -361,14 +389,19 @@ final class OlderProducer: TransactionalProducer {
     }
 
     /// Requests that were held back arrive from now on: some together with what `end` sends, some later.
-    private func releaseHeldBack(then end: @escaping () -> Void) {
+    private func releaseHeldBack(end: @escaping () -> Void) {
         guard !heldBack.isEmpty else { return end() }
-        for send in heldBack { after(chance.chance(50) ? 0 : Int64(chance.number(in: 0...300)), send) }
+        for send in heldBack { after(chance.chance(50) ? 0 : Int64(chance.number(in: 0...300)), action: send) }
         heldBack = []
-        after(Int64(chance.number(in: 0...20)), end)
+        after(Int64(chance.number(in: 0...20)), action: end)
     }
 
-    private func reset() { (added, hasOffsets, isAborting, error) = ([], false, false, nil) }
+    private func reset() {
+        added = []
+        hasOffsets = false
+        isAborting = false
+        error = nil
+    }
 }
 
 extension Result {

@@ -1,8 +1,8 @@
-// Markers that come again when their transactions have long ended, as from a coordinator that was cut off. They must change nothing, though
-// the producer may have its next transaction open: its epoch tells, or that of the coordinator.
+// Resends markers of finished transactions, as a partitioned coordinator would. The producer or coordinator epoch
+// identifies them as stale, so they must not affect the producer's next transaction.
 //
-// In the older protocol all transactions of a producer have one epoch. So only a marker of a former coordinator is known to be late, and
-// only where a later one has ended a transaction since.
+// In protocol version 1, a producer's transactions share one epoch. A marker is then detectably stale only if a later
+// coordinator has since ended a transaction in that partition.
 
 import Basics
 import Environment
@@ -17,31 +17,34 @@ final class RepeatedMarkers {
         var version: Int16
         /// The coordinator that has decided the end.
         var coordinatorEpoch: LeaderEpoch
-        /// The one that has found the marker in its partition.
+        /// The epoch of the coordinator that completed the transaction.
         var confirmedBy: LeaderEpoch
     }
 
-    private struct Place: Hashable {
+    private struct ProducerPartition: Hashable {
         var producerId: Int64
         var partition: TopicPartition
     }
 
-    /// The first version with the protocol of the transaction.
+    /// The first WriteTxnMarkers version that carries the transaction version.
     private static let requestVersion: Int16 = 2
-    private static let rememberedMax = 20
+    private static let maxRemembered = 20
 
     private let connections: VersionedConnections
-    private let chance: Chance
-    private var last: [Place: Marker] = [:]
+    private let chance: RandomStream
+    private var last: [ProducerPartition: Marker] = [:]
     /// Markers that must be refused, or end nothing. The newest is last.
     private var late: [Marker] = []
 
-    init(_ connections: VersionedConnections, _ chance: Chance) { (self.connections, self.chance) = (connections, chance) }
+    init(_ connections: VersionedConnections, chance: RandomStream) {
+        self.connections = connections
+        self.chance = chance
+    }
 
     /// A transaction has ended with `markers`.
     func add(_ markers: [Marker]) {
         for marker in markers {
-            let place = Place(producerId: marker.producerId, partition: marker.partition)
+            let place = ProducerPartition(producerId: marker.producerId, partition: marker.partition)
             let before = last.updateValue(marker, forKey: place)
             if marker.version >= 2 || marker.coordinatorEpoch < marker.confirmedBy {
                 late.append(marker)
@@ -49,7 +52,7 @@ final class RepeatedMarkers {
                 late.append(before)
             }
         }
-        late.removeFirst(max(0, late.count - RepeatedMarkers.rememberedMax))
+        late.removeFirst(max(0, late.count - RepeatedMarkers.maxRemembered))
     }
 
     /// Sends one of the last markers again. To be called inside the loop.
@@ -60,12 +63,15 @@ final class RepeatedMarkers {
         let request = WriteTxnMarkersRequest {
             $0.markers = [
                 WriteTxnMarkersRequest.WritableTxnMarker {
-                    ($0.producerId, $0.producerEpoch) = (marker.producerId, marker.epoch)
-                    ($0.transactionResult, $0.coordinatorEpoch) = (marker.isCommitted, marker.coordinatorEpoch.rawValue)
+                    $0.producerId = marker.producerId
+                    $0.producerEpoch = marker.epoch
+                    $0.transactionResult = marker.isCommitted
+                    $0.coordinatorEpoch = marker.coordinatorEpoch.rawValue
                     $0.transactionVersion = Int8(clamping: marker.version)
                     $0.topics = [
                         WriteTxnMarkersRequest.WritableTxnMarkerTopic {
-                            ($0.name, $0.partitionIndexes) = (marker.partition.topic, [marker.partition.partition])
+                            $0.name = marker.partition.topic
+                            $0.partitionIndexes = [marker.partition.partition]
                         }
                     ]
                 }

@@ -1,9 +1,9 @@
-// What the coordinators have decided, read from `__transaction_state` as it is committed, and how far readers of committed records may read.
+// Checks the committed records of `__transaction_state` and each partition's last stable offset:
 //
-// T6   a decided end is never taken back, and each transaction ends before the next one begins
-// T7   the epoch of a producer id never falls, and a transactional id never returns to a former producer id
-// T8   the last stable offset of a leader never falls
-// T9   no log has an open transaction that its coordinator does not know of
+// - T6: A commit or abort decision is never reversed, and each transaction ends before the next begins.
+// - T7: A producer epoch never decreases, and a transactional ID never returns to an earlier producer ID.
+// - T8: A leader's last stable offset never decreases.
+// - T9: No log has an open transaction unknown to its coordinator.
 
 import Basics
 import Broker
@@ -28,7 +28,7 @@ final class TransactionStateOracle {
 
     private struct Role: Hashable {
         var node: String
-        var life: Int
+        var startCount: Int
         var topic: Uuid
         var partition: TopicPartition
         var epoch: LeaderEpoch
@@ -49,38 +49,41 @@ final class TransactionStateOracle {
 
     init(_ oracle: ClusterOracle) { self.oracle = oracle }
 
-    // MARK: Looking
+    // MARK: Inspection
 
     /// Looks at all partitions that a node leads.
-    func look(at node: ClusterNode) {
-        guard let broker = node.machine.broker, TransactionStateOracle.isWhole(node) else { return }
+    func inspect(at node: ClusterNode) {
+        guard let broker = node.machine.broker, TransactionStateOracle.hasIntactData(node) else { return }
         for partition in broker.partitions {
             guard let leader = partition.leader else { continue }
             leaders[partition.id] = node.plan.name
             if partition.id.topic == TransactionStateOracle.topic { read(partition) }
             let role = Role(
-                node: node.plan.name, life: node.startCount, topic: partition.topicId, partition: partition.id, epoch: leader.epoch)
+                node: node.plan.name, startCount: node.startCount, topic: partition.topicId, partition: partition.id,
+                epoch: leader.epoch)
             let offset = partition.lastStableOffset
             if let before = stable[role], before > offset {
-                oracle.violate("T8 \(node.plan.name): the last stable offset of \(partition.id) fell from \(before) to \(offset)")
+                oracle.recordViolation(
+                    "T8 \(node.plan.name): the last stable offset of \(partition.id) fell from \(before) to \(offset)")
             }
             stable[role] = offset
         }
     }
 
     /// Whether the node has all that it had, and can read it.
-    private static func isWhole(_ node: ClusterNode) -> Bool { node.activeFault == nil && !node.hasGaps }
+    private static func hasIntactData(_ node: ClusterNode) -> Bool { node.activeFault == nil && !node.hasGaps }
 
     private func read(_ partition: Partition) {
-        let (log, end) = (partition.log, partition.highWatermark)
+        let log = partition.log
+        let end = partition.highWatermark
         var offset = next[partition.id] ?? .zero
         while offset < end {
-            guard let read = try? log.read(from: offset, limit: end, countMax: 1 << 20, wholeFirst: true),
+            guard let read = try? log.read(from: offset, limit: end, maxCount: 1 << 20, wholeFirst: true),
                 let bytes = try? ReplicaNode.bytes(read), !bytes.isEmpty
             else { break }
             for batch in RecordBatchSequence(bytes) where batch.header.nextOffset > offset {
                 if let reader = try? RecordReader(batch, expansionLimit: 1 << 20) {
-                    apply(reader, from: offset, in: partition.id, batch.header.leaderEpoch)
+                    apply(reader, from: offset, in: partition.id, epoch: batch.header.leaderEpoch)
                 }
                 offset = batch.header.nextOffset
             }
@@ -88,48 +91,60 @@ final class TransactionStateOracle {
         next[partition.id] = offset
     }
 
-    private func apply(_ records: RecordReader, from offset: Offset, in partition: TopicPartition, _ epoch: LeaderEpoch) {
-        var (records, expected) = (records, offset)
+    private func apply(_ records: RecordReader, from offset: Offset, in partition: TopicPartition, epoch: LeaderEpoch) {
+        var records = records
+        var expected = offset
         while let record = try? records.next() {
-            // What is missing was compacted before anyone looked.
-            if record.offset > expected { (transactions[partition], hasMissedRecords) = (nil, true) }
+            // The missing records were compacted before the oracle read them.
+            if record.offset > expected {
+                transactions[partition] = nil
+                hasMissedRecords = true
+            }
             expected = record.offset + 1
-            guard let key = record.key, let change = try? TransactionRecord(key: key, value: record.value) else { continue }
-            apply(change, &transactions[partition, default: [:]], epoch)
+            guard let key = record.key, let change = try? TransactionRecord(key: key, value: record.value) else {
+                continue
+            }
+            apply(change, transactions: &transactions[partition, default: [:]], epoch: epoch)
         }
     }
 
     // MARK: Coordinators
 
-    private func apply(_ record: TransactionRecord, _ transactions: inout [String: Known], _ epoch: LeaderEpoch) {
+    private func apply(_ record: TransactionRecord, transactions: inout [String: Known], epoch: LeaderEpoch) {
         let id = record.transactionalId
         let before = transactions[id]
         guard let value = record.value, let state = TransactionState(rawValue: value.transactionStatus) else {
-            if let before, !before.state.hasNoTransaction { oracle.violate("T6 \(id) was forgotten in \(before.state)") }
+            if let before, !before.state.hasNoTransaction {
+                oracle.recordViolation("T6 \(id) was forgotten in \(before.state)")
+            }
             transactions[id] = nil
             return
         }
         var now = Known(
             state: state, producerId: value.producerId, epoch: value.producerEpoch, partitions: value.partitions,
             version: value.clientTransactionVersion, coordinatorEpoch: epoch)
-        oracle.world.addTrace("\(id) is \(state) as \(now.producerId)/\(now.epoch) in \(now.partitions.sorted())")
+        oracle.simulator.addTrace("\(id) is \(state) as \(now.producerId)/\(now.epoch) in \(now.partitions.sorted())")
         if let before {
             now.formerIds = before.formerIds
             if before.producerId != now.producerId { now.formerIds.insert(before.producerId) }
-            if !TransactionStateOracle.follows(state, before.state), !(state == before.state && state.hasNoTransaction) {
-                oracle.violate("T6 \(id) went from \(before.state) to \(state)")
+            if !TransactionStateOracle.follows(state, before: before.state),
+                !(state == before.state && state.hasNoTransaction)
+            {
+                oracle.recordViolation("T6 \(id) went from \(before.state) to \(state)")
             }
             if before.producerId == now.producerId && now.epoch < before.epoch {
-                oracle.violate("T7 \(id) went from epoch \(before.epoch) back to \(now.epoch)")
+                oracle.recordViolation("T7 \(id) went from epoch \(before.epoch) back to \(now.epoch)")
             }
-            if now.formerIds.contains(now.producerId) { oracle.violate("T7 \(id) is producer \(now.producerId) again") }
+            if now.formerIds.contains(now.producerId) {
+                oracle.recordViolation("T7 \(id) is producer \(now.producerId) again")
+            }
             if before.state.isEnding { onEnd(before.markers(confirmedBy: epoch)) }
         }
         transactions[id] = now
     }
 
-    /// An abort may bring the next epoch without a transaction.
-    private static func follows(_ state: TransactionState, _ before: TransactionState) -> Bool {
+    /// Whether the state transition is valid. An abort may bump the epoch without an open transaction.
+    private static func follows(_ state: TransactionState, before: TransactionState) -> Bool {
         switch state {
         case .empty: before.hasNoTransaction
         case .ongoing: !before.isEnding
@@ -142,16 +157,17 @@ final class TransactionStateOracle {
 
     // MARK: Logs
 
-    /// Compares the open transactions of the logs with what the coordinators know. `image` is the newest metadata, which has the leaders.
-    func compare(_ nodes: [ClusterNode], _ image: ClusterImage) {
-        let leading = nodes.filter(TransactionStateOracle.isWhole).flatMap { node in
+    /// Compares the open transactions of the logs with what the coordinators know. `image` is the newest metadata,
+    /// which has the leaders.
+    func compare(_ nodes: [ClusterNode], image: ClusterImage) {
+        let leading = nodes.filter(TransactionStateOracle.hasIntactData).flatMap { node in
             (node.machine.broker?.partitions ?? []).filter { partition in
                 let state = image.topics[partition.topicId]?.partitions[partition.id.partition]
                 return state?.leader == NodeId(node.plan.id) && state?.leaderEpoch == partition.leader?.epoch
             }
         }
         let open = leading.filter { $0.log.firstUnstableOffset != nil }
-        guard !open.isEmpty, isUpToDate(leading, image) else { return }
+        guard !open.isEmpty, isUpToDate(leading, image: image) else { return }
         for partition in open {
             for (id, producer) in partition.log.producers.producers.sorted(by: { $0.key < $1.key })
             where producer.transactionStart != .none {
@@ -161,7 +177,7 @@ final class TransactionStateOracle {
     }
 
     /// Whether all that the coordinators have decided is committed, and was read here.
-    private func isUpToDate(_ leading: [Partition], _ image: ClusterImage) -> Bool {
+    private func isUpToDate(_ leading: [Partition], image: ClusterImage) -> Bool {
         let states = leading.filter { $0.id.topic == TransactionStateOracle.topic }
         return states.count == image.topic(named: TransactionStateOracle.topic)?.partitions.count
             && states.allSatisfy { next[$0.id] == $0.log.endOffset }
@@ -173,13 +189,14 @@ final class TransactionStateOracle {
         if let known {
             guard known.state.hasNoTransaction || !known.partitions.contains(partition) else { return }
             problem =
-                known.state.hasNoTransaction ? "has ended its transaction, \(known.state)" : "has no transaction in this partition"
+                known.state.hasNoTransaction
+                ? "has ended its transaction, \(known.state)" : "has no transaction in this partition"
         } else {
             // Its id may have been forgotten, or the record compacted before it was read.
             guard !hasMissedRecords else { return }
             problem = "is unknown to the coordinators"
         }
-        oracle.violate(
+        oracle.recordViolation(
             "T9 \(partition) has an open transaction that nobody will end, and readers of committed records wait at offset \(start):"
                 + " its producer \(producerId) \(problem)")
     }

@@ -1,7 +1,8 @@
-// A loop that reads committed records, writes them to another topic, and commits its offsets in the same transaction: a member of a group.
+// A consume-transform-produce group member: it copies committed records to another topic and commits its offsets in the
+// same transaction.
 //
-// What a member holds of a partition it releases only when its transaction has ended, so that the partition is not given to another one
-// before. A member that has lost partitions aborts: others may have read the same records.
+// It releases fetched records only when the transaction ends, so their partition is not reassigned earlier. It aborts
+// after losing partitions, because another member may have read the same records.
 
 import Basics
 import Bytes
@@ -10,15 +11,15 @@ import Environment
 import Records
 
 final class TransactionalCopier: TransactionalProcess {
-    private lazy var consumer = GroupConsumer(client, settings)
+    private lazy var consumer = GroupConsumer(client, settings: settings)
     private let groupProtocol: GroupProtocol
     private var waiting: [FetchedRecords] = []
     private var isCopying = false
     private var hasLost = false
 
     init(
-        _ name: String, of transactionalId: String, _ internet: VirtualInternet, _ oracle: ClusterOracle, _ plan: ClusterPlan,
-        _ chance: Chance, _ groupProtocol: GroupProtocol
+        _ name: String, of transactionalId: String, internet: VirtualInternet, oracle: ClusterOracle, plan: ClusterPlan,
+        chance: RandomStream, groupProtocol: GroupProtocol
     ) {
         self.groupProtocol = groupProtocol
         super.init(name, of: transactionalId, internet, oracle, plan, chance)
@@ -33,41 +34,41 @@ final class TransactionalCopier: TransactionalProcess {
         settings.commitInterval = nil
         settings.reset = .earliest
         settings.fetch.fetchWait = .milliseconds(300)
-        settings.fetch.partitionBytesMax = 1000
+        settings.fetch.maxPartitionBytes = 1000
         settings.fetch.readsCommitted = true
         return settings
     }
 
-    /// The id is taken over before the group is asked for offsets: what the last process had open has ended then.
+    /// Initializes the producer before fetching offsets, which ends the predecessor's open transaction.
     func start() {
         start { [self] in
-            consumer.onEvent = { [weak self] event in self?.take(event) }
+            consumer.onEvent = { [weak self] event in self?.handle(event) }
             consumer.start()
         }
     }
 
-    private func take(_ event: GroupConsumer.Event) {
+    private func handle(_ event: GroupConsumer.Event) {
         guard !isOver else { return }
         switch event {
         case .records(let records):
             waiting.append(records)
-            inside(after: Int64(chance.number(in: 0...200)) * 1_000_000) { self.copy() }
+            onLoop(after: Int64(chance.number(in: 0...200)) * 1_000_000) { self.copy() }
         case .revoked(let partitions, let isLost):
-            world.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions)")
+            simulator.addTrace("\(name) \(isLost ? "lost" : "gave up") \(partitions)")
             // A round that takes too long costs the member its partitions, too.
             hasLost = true
-        case .assigned(let begun): world.addTrace("\(name) copies \(begun.map { "\($0.partition)@\($0.offset)" })")
+        case .assigned(let begun): simulator.addTrace("\(name) copies \(begun.map { "\($0.partition)@\($0.offset)" })")
         case .end, .revoking, .committed: break
-        case .commitFailed(let error): world.addTrace("\(name) commit: \(error)")
+        case .commitFailed(let error): simulator.addTrace("\(name) commit: \(error)")
         case .failed(let error):
-            world.addTrace("\(name) failed: \(error)")
+            simulator.addTrace("\(name) failed: \(error)")
             crash()
         }
     }
 
     private func copy() {
         guard !isOver, !isCopying else { return }
-        // What was taken away before the copy began is not copied.
+        // Skip records of partitions that were already revoked.
         let isHere = { [consumer] (records: FetchedRecords) in
             !(records.progress?.isWithdrawn ?? false) && consumer.hasKept(records.partition, since: records.progress)
         }
@@ -75,19 +76,20 @@ final class TransactionalCopier: TransactionalProcess {
         for records in waiting where !isHere(records) { consumer.release(records, isFinished: false) }
         waiting = []
         guard !batches.isEmpty else { return }
-        (isCopying, hasLost) = (true, false)
+        isCopying = true
+        hasLost = false
         var round = Round()
         for records in batches {
             let target = TopicPartition(ClusterTransactions.copiesTopic, records.partition.partition)
-            var walk = RecordWalk(records)
+            var walk = FetchedRecordIterator(records)
             while let record = try? walk.next() { producer.send(record.value ?? ByteSlice([]), to: target) }
             records.progress?.finish(upTo: records.next)
-            // The last batch keeps the partition here.
+            // Holding the last batch delays the partition's revocation.
             if let earlier = round.held.updateValue(records, forKey: records.partition) { consumer.release(earlier) }
             round.starts[records.partition] = min(round.starts[records.partition] ?? records.from, records.from)
         }
         let pause = chance.chance(5) ? 10_000 : chance.number(in: 0...300)
-        inside(after: Int64(pause) * 1_000_000) { self.commit(round) }
+        onLoop(after: Int64(pause) * 1_000_000) { self.commit(round) }
     }
 
     /// What one transaction copies.
@@ -103,26 +105,27 @@ final class TransactionalCopier: TransactionalProcess {
         producer.add(offsets, of: consumer, deadline: deadline()) { [self] result in
             guard !isOver else { return }
             if case .failure(let error) = result {
-                world.addTrace("\(name) offsets: \(error)")
+                simulator.addTrace("\(name) offsets: \(error)")
                 return abort(round)
             }
             // The group may give its partitions to another one, which must wait for the end of the transaction.
             if mayStall, chance.chance(3) { stall(milliseconds: chance.number(in: 6500...14_000)) }
-            inside { self.commit(round, offsets) }
+            onLoop { self.commit(round, offsets: offsets) }
         }
     }
 
-    private func commit(_ round: Round, _ offsets: [TopicPartition: Offset]) {
+    private func commit(_ round: Round, offsets: [TopicPartition: Offset]) {
         producer.commit(deadline: deadline()) { [self] result in
             guard !isOver else { return }
             switch result {
             case .success:
-                world.addTrace("\(name) has copied \(offsets.sorted { $0.key < $1.key }.map { "\($0.key)@\($0.value)" })")
+                simulator.addTrace(
+                    "\(name) has copied \(offsets.sorted { $0.key < $1.key }.map { "\($0.key)@\($0.value)" })")
                 recordCommit()
                 release(round, isFinished: true)
             case .failure(.timedOut): crash()
             case .failure(let error):
-                world.addTrace("\(name) commit: \(error)")
+                simulator.addTrace("\(name) commit: \(error)")
                 abort(round)
             }
         }
@@ -133,7 +136,7 @@ final class TransactionalCopier: TransactionalProcess {
         producer.abort(deadline: deadline()) { [self] result in
             guard !isOver else { return }
             if case .failure(let error) = result {
-                world.addTrace("\(name) cannot abort: \(error)")
+                simulator.addTrace("\(name) cannot abort: \(error)")
                 return crash()
             }
             for (partition, start) in round.starts.sorted(by: { $0.key < $1.key })
@@ -145,7 +148,9 @@ final class TransactionalCopier: TransactionalProcess {
     }
 
     private func release(_ round: Round, isFinished: Bool) {
-        for (_, records) in round.held.sorted(by: { $0.key < $1.key }) { consumer.release(records, isFinished: isFinished) }
+        for (_, records) in round.held.sorted(by: { $0.key < $1.key }) {
+            consumer.release(records, isFinished: isFinished)
+        }
         isCopying = false
         copy()
     }

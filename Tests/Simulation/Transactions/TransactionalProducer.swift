@@ -1,4 +1,4 @@
-// What the transactional clients of a world need of a producer, whichever protocol it speaks. Our own producer speaks the newer one.
+// The producer interface of simulated transactional clients, for both transaction protocol versions.
 
 import Basics
 import Bytes
@@ -10,7 +10,7 @@ protocol TransactionalProducer: AnyObject {
     /// Takes over the transactional id.
     func begin(deadline: Instant, completion: @escaping ResultHandler<Void>)
     func send(_ value: ByteSlice, to partition: TopicPartition)
-    /// Makes the group go on at `offsets` if the transaction is committed.
+    /// Adds the group's offsets to the transaction.
     func add(
         _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
         completion: @escaping ResultHandler<Void>
@@ -19,13 +19,13 @@ protocol TransactionalProducer: AnyObject {
     func abort(deadline: Instant, completion: @escaping ResultHandler<Void>)
 }
 
-/// Our own producer.
-final class NewerProducer: TransactionalProducer {
+/// Wraps Martlet's producer, which uses transaction protocol version 2.
+final class TransactionV2Producer: TransactionalProducer {
     private let producer: Producer
     /// The consumer with offsets in the open transaction.
     private var consumer: GroupConsumer?
 
-    init(_ client: ClusterClient, _ transactionalId: String, timeout: Duration) {
+    init(_ client: ClusterClient, transactionalId: String, timeout: Duration) {
         var settings = ProducerSettings()
         settings.idempotence = .required
         settings.deliveryTimeout = .seconds(20)
@@ -33,7 +33,7 @@ final class NewerProducer: TransactionalProducer {
         settings.linger = .zero
         settings.transactionalId = transactionalId
         settings.transactionTimeout = timeout
-        producer = Producer(client, settings)
+        producer = Producer(client, settings: settings)
     }
 
     func begin(deadline: Instant, completion: @escaping ResultHandler<Void>) {

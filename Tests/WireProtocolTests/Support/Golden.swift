@@ -1,4 +1,4 @@
-// The recorded frames of a real cluster: bytes, and what Kafka's own converters say of them.
+// Frames recorded from a real Kafka cluster, with the JSON that Kafka's own converters produce for them.
 
 import Basics
 import Bytes
@@ -6,8 +6,8 @@ import Foundation
 import RecordedData
 import WireProtocol
 
-/// The folders beside the package that tests read.
-enum Folders {
+/// The package directories that tests read.
+enum Directories {
     /// The root of the package.
     static let package = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .deletingLastPathComponent().deletingLastPathComponent()
@@ -65,7 +65,7 @@ struct GoldenFrame: @unchecked Sendable {
     }
 }
 
-/// The first difference between a dump and JSON, as a path with both values; nil when they say the same.
+/// Returns the first difference between a dump and JSON as a path with both values, or nil if they match.
 func difference(_ value: FieldValue, _ json: Any?, at path: String) -> String? {
     func unequal() -> String { "\(path): \(value) is not \(json.map { "\($0)" } ?? "absent")" }
     switch value {

@@ -1,5 +1,5 @@
-// A second, naive reading of the schema files: random values of a message, with their bytes and their dump made straight
-// from the schema and sharing no code with the generator's emitter. What the generated code does is held against it.
+// A naive reference encoder for checking the generated code. It builds the bytes and field dump of random messages
+// directly from the schema, and shares no code with the generator's emitter.
 
 import Basics
 import Bytes
@@ -7,11 +7,11 @@ import Foundation
 import ProtocolSchema
 import WireProtocol
 
-/// The messages of `Protocol/`, parsed anew.
+/// The messages parsed from `Protocol/`.
 enum Schemas {
     static let all: Result<[ProtocolSchema.Message], SchemaError> = {
         var messages: [ProtocolSchema.Message] = []
-        let files = FileManager.default.enumerator(at: Folders.protocolFiles, includingPropertiesForKeys: nil)
+        let files = FileManager.default.enumerator(at: Directories.protocolFiles, includingPropertiesForKeys: nil)
         while let file = files?.nextObject() as? URL {
             guard file.pathExtension == "schema" else { continue }
             let source = (try? String(contentsOf: file, encoding: .utf8)) ?? ""
@@ -30,7 +30,8 @@ struct RandomMessage {
     let message: ProtocolSchema.Message
     let version: Int
     var random: SeededRandom
-    /// Whether unknown tags may be added; the dump does not show them. Martlet's own, from 5000 on, are unknown to others.
+    /// Whether unknown tags may be added; the dump does not show them. Martlet's own, from 5000 on, are unknown to
+    /// others.
     var unknownTags = true
 
     private var flexible: Bool { message.isFlexible(version) }
@@ -53,14 +54,14 @@ struct RandomMessage {
             guard let tag = field.tag else {
                 let (encoded, value) = make(field, flexible: flexible && !field.inflexible, depth: depth)
                 bytes += encoded
-                dump.add(field.memberName, value)
+                dump.add(field.memberName, value: value)
                 continue
             }
             guard flexible, unknownTags || tag < 5000, chance(60) else { continue }
             let (encoded, value) = make(field, flexible: true, depth: depth)
             if isDefault(value, of: field) { continue }
             tags.append((tag, encoded))
-            dump.add(field.memberName, value)
+            dump.add(field.memberName, value: value)
         }
         guard flexible else { return (bytes, dump) }
         if unknownTags, chance(20) {
@@ -129,16 +130,18 @@ struct RandomMessage {
         case .int64: return integer(Int64.self)
         case .double:
             let value = Double.random(in: -1e9...1e9, using: &random)
-            return (big(value.bitPattern), .double(value))
+            return (bigEndianBytes(value.bitPattern), .double(value))
         case .uuid:
             let id = Uuid(high: random.next(), low: random.next())
-            return (big(id.high) + big(id.low), .uuid(id))
+            return (bigEndianBytes(id.high) + bigEndianBytes(id.low), .uuid(id))
         case .string:
             let letters = Array("aé€𝄞-9")
             let text = String(
-                (0..<Int.random(in: 0..<20, using: &random)).map { _ in letters[Int.random(in: letters.indices, using: &random)] })
+                (0..<Int.random(in: 0..<20, using: &random)).map { _ in
+                    letters[Int.random(in: letters.indices, using: &random)]
+                })
             let utf8 = Array(text.utf8)
-            return ((flexible ? varint(utf8.count + 1) : big(Int16(utf8.count))) + utf8, .text(text))
+            return ((flexible ? varint(utf8.count + 1) : bigEndianBytes(Int16(utf8.count))) + utf8, .text(text))
         case .bytes, .records:
             let bytes = randomBytes(chance(10) ? 3000 : Int.random(in: 0..<40, using: &random))
             let slice = ByteSlice(bytes)
@@ -148,14 +151,14 @@ struct RandomMessage {
 
     private mutating func integer<Value: FixedWidthInteger>(_ type: Value.Type) -> ([UInt8], FieldValue) {
         let value = Value(truncatingIfNeeded: random.next() >> UInt64.random(in: 0..<64, using: &random))
-        return (big(value), .integer(Int64(value)))
+        return (bigEndianBytes(value), .integer(Int64(value)))
     }
 
     private mutating func randomBytes(_ count: Int) -> [UInt8] {
         (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &random) }
     }
 
-    private func big(_ value: some FixedWidthInteger) -> [UInt8] {
+    private func bigEndianBytes(_ value: some FixedWidthInteger) -> [UInt8] {
         stride(from: value.bitWidth - 8, through: 0, by: -8).map { UInt8(truncatingIfNeeded: value >> $0) }
     }
 
@@ -169,7 +172,9 @@ struct RandomMessage {
         return bytes + [UInt8(rest)]
     }
 
-    private func length(_ count: Int, _ flexible: Bool) -> [UInt8] { flexible ? varint(count + 1) : big(Int32(count)) }
+    private func length(_ count: Int, _ flexible: Bool) -> [UInt8] {
+        flexible ? varint(count + 1) : bigEndianBytes(Int32(count))
+    }
 
     /// Whether `value` is what `field` holds when it is not on the wire: such a tagged field is not written.
     private func isDefault(_ value: FieldValue, of field: Field) -> Bool {
@@ -186,8 +191,8 @@ struct RandomMessage {
         }
     }
 
-    /// A struct at its defaults; a tagged field in it is absent then. It may have unknown tags, which the dump hides: so
-    /// this answers true only where no unknown tags are made.
+    /// A struct at its defaults; a tagged field in it is absent then. It may have unknown tags, which the dump hides:
+    /// so this answers true only where no unknown tags are made.
     private func isDefault(_ dump: FieldDump, of field: Field) -> Bool {
         guard let name = field.type.structName, let structure = message.structure(name) else { return false }
         return dump.entries.allSatisfy { entry in

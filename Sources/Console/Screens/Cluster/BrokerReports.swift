@@ -9,44 +9,46 @@ struct BrokerReports {
     /// The lag of a group in all its topics.
     struct Lag {
         var records = 0
-        /// Those in partitions in which the group has committed nothing.
-        var unbegunRecords = 0
+        /// The part of `records` in partitions with no committed offset.
+        var recordsWithoutCommit = 0
         /// The age of the oldest unread record.
         var seconds = 0.0
-        /// The seconds for which the group has committed nothing in a partition, though records wait.
-        var standstill = 0.0
+        /// The longest time, in seconds, that any partition has had lag but no commit progress.
+        var stallSeconds = 0.0
         /// The topic of that partition.
-        var standstillTopic = ""
+        var stalledTopic = ""
 
-        /// The number for a table, with a word on records that only count since nothing was committed.
+        /// The lag as a table cell, noting records that count only because no offset was committed.
         var html: Html {
-            guard unbegunRecords > 0 else { return "\(Figures.count(records))" }
-            let part = unbegunRecords < records ? "\(Figures.count(unbegunRecords)) where " : ""
-            return "\(Figures.count(records)) <span class=\"off\">\(part)nothing was committed</span>"
+            guard recordsWithoutCommit > 0 else { return "\(DisplayFormat.count(records))" }
+            let part = recordsWithoutCommit < records ? "\(DisplayFormat.count(recordsWithoutCommit)) where " : ""
+            return "\(DisplayFormat.count(records)) <span class=\"off\">\(part)nothing was committed</span>"
         }
     }
 
-    /// A standstill that is worth a word.
-    static let standstillNoted = 30.0
-    /// The standstill that needs somebody. Some groups commit once a minute.
-    static let standstillMin = 120.0
+    /// Stalls at least this long are mentioned.
+    static let stallNoticeSeconds = 30.0
+    /// Stalls at least this long are flagged as problems. Some healthy groups commit only once a minute.
+    static let stallAlertSeconds = 120.0
 
     let nodes: [NodeInfo]
     let reports: [NodeReport]
     let metrics: [NodeMetric]
 
-    init(_ person: Person) throws {
-        nodes = try person.ask { $0.describeNodes(completion: $1) }
+    init(_ userSession: UserSession) throws {
+        nodes = try userSession.perform { $0.describeNodes(completion: $1) }
         let alive = nodes.alive
-        reports = person.call(within: .seconds(5)) { $0.nodeReports(alive, completion: $1) }
+        reports = userSession.call(within: .seconds(5)) { $0.nodeReports(alive, completion: $1) }
         metrics = reports.flatMap(\.values)
     }
 
     init(_ condition: ClusterCondition) {
-        (nodes, reports, metrics) = (condition.nodes, condition.reports, condition.metrics)
+        nodes = condition.nodes
+        reports = condition.reports
+        metrics = condition.metrics
     }
 
-    /// Whether the person may see the metrics of the brokers.
+    /// Whether the user may view broker metrics.
     var hasMetrics: Bool { !metrics.isEmpty }
 
     func sum(_ name: String) -> Double { metrics.reduce(0) { $0 + ($1.name == name ? $1.value : 0) } }
@@ -62,12 +64,14 @@ struct BrokerReports {
             guard let group = metric.labels["group"] else { continue }
             switch metric.name {
             case "martlet_group_lag_records": lags[group, default: Lag()].records += Int(exactly: metric.value) ?? 0
-            case "martlet_group_unbegun_records": lags[group, default: Lag()].unbegunRecords += Int(exactly: metric.value) ?? 0
-            case "martlet_group_lag_seconds": lags[group, default: Lag()].seconds = max(lags[group]?.seconds ?? 0, metric.value)
-            case ClusterProblem.standstillMetric:
-                guard metric.value > lags[group]?.standstill ?? 0 else { continue }
-                lags[group, default: Lag()].standstill = metric.value
-                lags[group]?.standstillTopic = metric.labels["topic"] ?? ""
+            case "martlet_group_unbegun_records":
+                lags[group, default: Lag()].recordsWithoutCommit += Int(exactly: metric.value) ?? 0
+            case "martlet_group_lag_seconds":
+                lags[group, default: Lag()].seconds = max(lags[group]?.seconds ?? 0, metric.value)
+            case ClusterProblem.groupStallMetric:
+                guard metric.value > lags[group]?.stallSeconds ?? 0 else { continue }
+                lags[group, default: Lag()].stallSeconds = metric.value
+                lags[group]?.stalledTopic = metric.labels["topic"] ?? ""
             default: continue
             }
         }

@@ -1,4 +1,4 @@
-// Who is connected to the brokers, and the end of a connection.
+// Console pages that list and close Kafka client connections.
 
 import AdminClient
 import Basics
@@ -12,63 +12,68 @@ enum ClientTabs: String, CaseIterable {
 
     private var screen: String { self == .connections ? "clients" : "client-metrics" }
 
-    static func page(_ tab: ClientTabs, _ body: Html, isLive: Bool = false) -> Reply {
-        let links = allCases.map { Layout.menuItem($0.rawValue, "\($0.screen)", isCurrent: $0 == tab) }
+    static func page(_ tab: ClientTabs, body: Html, isLive: Bool = false) -> PageResponse {
+        let links = allCases.map { Layout.menuItem($0.rawValue, address: "\($0.screen)", isCurrent: $0 == tab) }
         let whole: Html = "<h1>Clients</h1><nav class=\"tabs\" aria-label=\"Clients\"><ul>\(links)</ul></nav>\(body)"
         return .page(Page(title: "Clients: \(tab.rawValue)", section: .clients, body: whole, isLive: isLive))
     }
 }
 
 enum ConnectionPages {
-    /// The clients with the number of their connections; the connections themselves of one client, or of those that somebody looks for.
-    static func list(_ visit: Visit) throws -> Reply {
-        if let form = visit.form { return try close(form, visit) }
-        let query = visit.query
-        let known: [ConnectionInfo] = try visit.person.ask { $0.listConnections(completion: $1) }
-        let nodes = known.count { $0.isOfNode }
-        let word = query["q"].lowercased()
+    /// Lists clients with their connection counts, or individual connections when filtered by client or search term.
+    static func list(_ request: PageRequest) throws -> PageResponse {
+        if let form = request.form { return try close(form, request: request) }
+        let query = request.query
+        let known: [ConnectionInfo] = try request.userSession.perform { $0.listConnections(completion: $1) }
+        let nodes = known.count { $0.isFromClusterNode }
+        let searchTerm = query["q"].lowercased()
         let found = known.filter { connection in
-            (query.has("nodes") || !connection.isOfNode)
-                && (!query.has("client") || connection.clientId == query.exact("client"))
-                && (word.isEmpty
+            (query.has("nodes") || !connection.isFromClusterNode)
+                && (!query.has("client") || connection.clientId == query.untrimmed("client"))
+                && (searchTerm.isEmpty
                     || [connection.clientId, connection.software, connection.principal, connection.address].contains {
-                        $0.lowercased().contains(word)
+                        $0.lowercased().contains(searchTerm)
                     })
-        }.sorted { $0.rank < $1.rank }
+        }.sorted { $0.sortKey < $1.sortKey }
         let throttled = found.count { $0.throttled != nil }
-        let count = Figures.count(found.count, "connection") + (throttled > 0 ? ", \(throttled) slowed down by a quota" : "")
-        let isSingle = query.has("client") || !word.isEmpty
+        let count =
+            DisplayFormat.count(found.count, one: "connection")
+            + (throttled > 0 ? ", \(throttled) slowed down by a quota" : "")
+        let isSingle = query.has("client") || !searchTerm.isEmpty
         let title = "Connections of the cluster’s nodes (\(nodes))"
-        let box = nodes > 0 ? Field.box(title, "nodes", isChecked: query.has("nodes")) : .none
+        let box = nodes > 0 ? FormField.checkbox(title, name: "nodes", isChecked: query.has("nodes")) : .none
         let body: Html = """
-            \(query.has("client") ? Layout.path(("All clients", "clients")) : .none)
-            \(Field.search("Find a client, user or address", query, more: box))
+            \(query.has("client") ? Layout.breadcrumbs(("All clients", "clients")) : .none)
+            \(FormField.search("Find a client, user or address", query: query, more: box))
             <p class="count" role="status">\(count)</p>
-            \(isSingle ? connections(found, visit).html : clients(found, query).html)
+            \(isSingle ? connections(found, request: request).html : clients(found, query: query).html)
             """
-        return ClientTabs.page(.connections, body, isLive: true)
+        return ClientTabs.page(.connections, body: body, isLive: true)
     }
 
-    private static func clients(_ connections: [ConnectionInfo], _ query: Query) -> Table {
+    private static func clients(_ connections: [ConnectionInfo], query: Query) -> Table {
         var table = Table(
             "Clients",
-            [
-                .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"), .number("Writes"),
+            columns: [
+                .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"),
+                .number("Writes"),
                 .number("Reads"), .number("Silent for"), .text("State"),
             ])
-        table.empty = "No client is connected."
-        let clients = Dictionary(grouping: connections) { [$0.clientId, $0.software, $0.principal] }.values.sorted { left, right in
-            (left.first?.rank ?? "") < (right.first?.rank ?? "")
+        table.emptyMessage = "No client is connected."
+        let clients = Dictionary(grouping: connections) { [$0.clientId, $0.software, $0.principal] }.values.sorted {
+            left, right in
+            (left.first?.sortKey ?? "") < (right.first?.sortKey ?? "")
         }
-        table.fill(clients, query) { own in
+        table.fill(clients, query: query) { own in
             guard let first = own.first else { return [] }
             let hosts = Set(own.map(\.host)).sorted()
             let address = query.with(("client", first.clientId), ("page", ""))
-            // An empty value would be left out of the address.
+            // `Query` omits empty values, so append an empty client ID manually.
             let link = first.clientId.isEmpty ? "\(address.text)&client=" : address.text
             return [
                 "<a href=\"?\(link)\">\(first.name)</a>", "\(first.software)", "\(first.user)",
-                "\(hosts[0])\(hosts.count > 1 ? " and \(hosts.count - 1) more" : "")", "\(Figures.count(own.count))",
+                "\(hosts[0])\(hosts.count > 1 ? " and \(hosts.count - 1) more" : "")",
+                "\(DisplayFormat.count(own.count))",
                 rate(own.compactMap(\.received)), rate(own.compactMap(\.sent)),
                 "\(own.map(\.idleTime).min().map { TimeExpression.text($0) } ?? "–")",
                 state(own.lazy.compactMap(\.throttled).max()),
@@ -77,44 +82,51 @@ enum ConnectionPages {
         return table
     }
 
-    private static func connections(_ found: [ConnectionInfo], _ visit: Visit) -> Table {
+    private static func connections(_ found: [ConnectionInfo], request: PageRequest) -> Table {
         var table = Table(
             "Connections",
-            [
+            columns: [
                 .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"), .number("Writes"),
                 .number("Reads"), .number("Open for"), .number("Silent for"), .text("State"), .text(""),
             ])
-        table.empty =
-            visit.query["q"].isEmpty ? "The client has no connection any more." : "No connection has “\(visit.query["q"])”."
-        table.fill(found, visit.query) { row($0, visit.person) }
+        table.emptyMessage =
+            request.query["q"].isEmpty
+            ? "The client has no connection any more." : "No connection has “\(request.query["q"])”."
+        table.fill(found, query: request.query) { row($0, userSession: request.userSession) }
         return table
     }
 
     private static func state(_ throttled: Duration?) -> Html {
-        throttled.map { Layout.mark(.warning, "waits for \(TimeExpression.text($0))") } ?? Layout.mark(.good, "open")
+        throttled.map { Layout.badge(.warning, text: "waits for \(TimeExpression.text($0))") }
+            ?? Layout.badge(.good, text: "open")
     }
 
-    /// Bytes a second of some connections; nothing where their brokers do not say it.
-    private static func rate(_ bytes: [Int64]) -> Html { bytes.isEmpty ? "–" : "\(Figures.bytes(bytes.reduce(0, +)))/s" }
+    /// The connections' combined bytes per second, or a dash if their brokers do not report it.
+    private static func rate(_ bytes: [Int64]) -> Html {
+        bytes.isEmpty ? "–" : "\(DisplayFormat.bytes(bytes.reduce(0, +)))/s"
+    }
 
-    private static func row(_ connection: ConnectionInfo, _ person: Person) -> [Html] {
+    private static func row(_ connection: ConnectionInfo, userSession: UserSession) -> [Html] {
         let fields = [(name: "broker", value: "\(connection.broker)"), (name: "number", value: "\(connection.number)")]
         let close = ActionButton(
             title: "Close", action: "close", fields: fields,
-            meaning: "Close the connection of \(connection.name) from \(connection.address)")
+            ariaLabel: "Close the connection of \(connection.name) from \(connection.address)")
         return [
             "\(connection.name)", "\(connection.software)", "\(connection.user)", "\(connection.address)",
             "\(connection.broker.rawValue) <span class=\"off\">\(connection.listener)</span>",
             rate([connection.received].compactMap(\.self)), rate([connection.sent].compactMap(\.self)),
-            "\(TimeExpression.text(connection.age))", "\(TimeExpression.text(connection.idleTime))", state(connection.throttled),
-            close.html(for: person),
+            "\(TimeExpression.text(connection.age))", "\(TimeExpression.text(connection.idleTime))",
+            state(connection.throttled),
+            close.html(for: userSession),
         ]
     }
 
-    private static func close(_ form: Query, _ visit: Visit) throws -> Reply {
-        guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else { throw Problem.incompleteForm }
-        try visit.person.ask { $0.closeConnection(number, of: NodeId(broker), completion: $1) }
-        return .redirect("?\(visit.query.text)")
+    private static func close(_ form: Query, request: PageRequest) throws -> PageResponse {
+        guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else {
+            throw PageError.incompleteForm
+        }
+        try request.userSession.perform { $0.closeConnection(number, of: NodeId(broker), completion: $1) }
+        return .redirect("?\(request.query.text)")
     }
 }
 
@@ -124,11 +136,12 @@ extension ConnectionInfo {
     /// The address without the port, which differs for each connection.
     fileprivate var host: String { address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address }
 
-    /// Clients that a quota slows down come first.
-    fileprivate var rank: String { "\(throttled == nil ? 1 : 0) \(clientId) \(broker) \(number)" }
+    /// Throttled clients sort first.
+    fileprivate var sortKey: String { "\(throttled == nil ? 1 : 0) \(clientId) \(broker) \(number)" }
 
-    /// Whether another node has made the connection. Nodes call themselves `broker-1`, `node-1` or `broker-1-fetcher-0`.
-    fileprivate var isOfNode: Bool {
+    /// Whether another cluster node opened the connection, judging by client IDs such as `broker-1`, `node-1` or
+    /// `broker-1-fetcher-0`.
+    fileprivate var isFromClusterNode: Bool {
         let parts = clientId.split(separator: "-")
         guard parts.count >= 2, ["broker", "node"].contains(parts[0]), Int32(parts[1]) != nil else { return false }
         return parts.count == 2 || parts.count == 4 && parts[2] == "fetcher" && Int(parts[3]) != nil

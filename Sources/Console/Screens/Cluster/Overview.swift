@@ -1,4 +1,5 @@
-// The first page: problems, charts, and groups that are behind. The number of its requests does not depend on that of topics.
+// The console's home page: problems, charts and lagging groups. Its request count is independent of the number of
+// topics.
 
 import AdminClient
 import Basics
@@ -6,130 +7,142 @@ import Client
 import Environment
 
 enum Overview {
-    private static let problemsMax = 20
-    private static let groupsMax = 5
-    private static let eventsMax = 5
+    private static let maxProblems = 20
+    private static let maxGroups = 5
+    private static let maxEvents = 5
 
-    static func show(_ visit: Visit) throws -> Reply {
-        let cluster: ClusterDescription = try visit.person.ask { $0.describeCluster(completion: $1) }
-        let condition = try ClusterCondition(visit.person)
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let cluster: ClusterDescription = try request.userSession.perform { $0.describeCluster(completion: $1) }
+        let condition = try ClusterCondition(request.userSession)
         let reports = BrokerReports(condition)
-        let groups: [ListedGroup] = (try? visit.person.ask { $0.listGroups(completion: $1) }) ?? []
-        let shares = ShareBacklogs(groups, visit.person)
+        let groups: [ListedGroup] = (try? request.userSession.perform { $0.listGroups(completion: $1) }) ?? []
+        let shares = ShareBacklogs(groups, userSession: request.userSession)
         let body: Html = """
             <div class="title"><h1>Overview</h1></div>
-            \(health(condition, reports, shares))
-            \(facts(reports, cluster))
+            \(health(condition, reports: reports, shares: shares))
+            \(statistics(reports, cluster: cluster))
             \(queues(reports))
-            \(unread(reports, shares))
-            \(reports.hasMetrics ? charts(visit) : .none)
-            \(reports.hasMetrics ? changes(visit.person) : .none)
+            \(laggingGroups(reports, shares: shares))
+            \(reports.hasMetrics ? charts(request) : .none)
+            \(reports.hasMetrics ? changes(request.userSession) : .none)
             """
         return .page(Page(title: "Overview", section: .overview, body: body, isLive: true))
     }
 
-    /// Those that the person may see.
-    private static func facts(_ reports: BrokerReports, _ cluster: ClusterDescription) -> Html {
+    /// The cluster statistics that the user may view.
+    private static func statistics(_ reports: BrokerReports, cluster: ClusterDescription) -> Html {
         let measured: [(name: String, value: Html)] = [
-            ("Partitions", "\(Figures.count(Int(reports.sum("martlet_partitions_led"))))"),
-            ("Connections", "\(Figures.count(Int(reports.sum("martlet_connections"))))"),
-            ("Size", "\(Figures.bytes(Int(reports.sum("martlet_log_bytes"))))"),
+            ("Partitions", "\(DisplayFormat.count(Int(reports.sum("martlet_partitions_led"))))"),
+            ("Connections", "\(DisplayFormat.count(Int(reports.sum("martlet_connections"))))"),
+            ("Size", "\(DisplayFormat.bytes(Int(reports.sum("martlet_log_bytes"))))"),
         ]
-        return Layout.facts(
+        return Layout.definitionList(
             [("Brokers", "\(reports.nodes.count)")] + (reports.hasMetrics ? measured : [])
                 + [("Cluster", "<span class=\"data\">\(cluster.clusterId)</span>")])
     }
 
-    /// From the metrics: a request to the management API would start AMQP's part in a node that has no queue.
+    /// Uses metrics, because a management API request would start the AMQP engine on a node with no queues.
     private static func queues(_ reports: BrokerReports) -> Html {
         let readyMetric = "martlet_amqp_queue_ready_messages"
         guard reports.metrics.contains(where: { $0.name == readyMetric }) else { return .none }
-        let (ready, held) = (Int(reports.sum(readyMetric)), Int(reports.sum("martlet_amqp_queue_unacked_messages")))
+        let ready = Int(reports.sum(readyMetric))
+        let unacked = Int(reports.sum("martlet_amqp_queue_unacked_messages"))
         return
-            "<p>In the <a href=\"queues\">queues</a>: \(Figures.count(ready, "message")) ready, \(Figures.count(held)) unacked.</p>"
+            "<p>In the <a href=\"queues\">queues</a>: \(DisplayFormat.count(ready, one: "message")) ready, \(DisplayFormat.count(unacked)) unacked.</p>"
     }
 
-    private static func health(_ condition: ClusterCondition, _ reports: BrokerReports, _ shares: ShareBacklogs) -> Html {
+    private static func health(_ condition: ClusterCondition, reports: BrokerReports, shares: ShareBacklogs) -> Html {
         // Groups have notes of their own, with links.
-        let elsewhere = [ClusterProblem.standstill, ClusterProblem.unwrittenLetters, ClusterProblem.hidden]
+        let elsewhere = [ClusterProblem.groupStall, ClusterProblem.unwrittenDeadLetters, ClusterProblem.hidden]
         let problems = condition.problems.filter { !elsewhere.contains($0.kind) }
-        let groups = standstills(reports) + unwritten(shares) + letters(shares)
+        let groups = stallNotes(reports) + deadLetterFailureNotes(shares) + deadLetterNotes(shares)
         guard !problems.isEmpty else {
             let brokers = "Every partition has its leader and its replicas."
-            return Layout.note(.good, "<strong>\(groups.isEmpty ? "All is well" : "The brokers are well").</strong> \(brokers)")
+            return Layout.note(
+                .good,
+                content: "<strong>\(groups.isEmpty ? "All is well" : "The brokers are well").</strong> \(brokers)")
                 + groups.joined()
         }
-        return problems.prefix(problemsMax).map { Layout.note($0.severity >= .offline ? .bad : .warning, "\($0.sentences)") }
-            .joined()
-            + (problems.count > problemsMax ? "<p>… and \(problems.count - problemsMax) more.</p>" : .none) + groups.joined()
+        return problems.prefix(maxProblems).map {
+            Layout.note($0.severity >= .offline ? .bad : .warning, content: "\($0.sentences)")
+        }
+        .joined()
+            + (problems.count > maxProblems ? "<p>… and \(problems.count - maxProblems) more.</p>" : .none)
+            + groups.joined()
     }
 
-    private static func standstills(_ reports: BrokerReports) -> [Html] {
-        let found = reports.groupLags.filter { $0.value.standstill >= BrokerReports.standstillNoted }
-        return found.sorted { ($1.value.standstill, $0.key) < ($0.value.standstill, $1.key) }.prefix(groupsMax).map { name, lag in
+    private static func stallNotes(_ reports: BrokerReports) -> [Html] {
+        let found = reports.groupLags.filter { $0.value.stallSeconds >= BrokerReports.stallNoticeSeconds }
+        return found.sorted { ($1.value.stallSeconds, $0.key) < ($0.value.stallSeconds, $1.key) }.prefix(maxGroups).map
+        { name, lag in
             Layout.note(
-                lag.standstill >= BrokerReports.standstillMin ? .bad : .note,
-                """
-                <strong>\(GroupList.link(name, isShare: false)) does not get further:</strong> in a partition of \(lag.standstillTopic) it
-                has committed nothing for \(TimeExpression.text(Duration.seconds(lag.standstill))), and \(Figures.waiting(lag.records)).
-                """)
+                lag.stallSeconds >= BrokerReports.stallAlertSeconds ? .bad : .note,
+                content: """
+                    <strong>\(GroupList.link(name, isShare: false)) does not get further:</strong> in a partition of \(lag.stalledTopic) it
+                    has committed nothing for \(TimeExpression.text(Duration.seconds(lag.stallSeconds))), and \(DisplayFormat.waiting(lag.records)).
+                    """)
         }
     }
 
-    /// Dead letters that cannot be written, so that their records wait.
-    private static func unwritten(_ shares: ShareBacklogs) -> [Html] {
-        shares.groups.filter { $0.value.problem != nil }.sorted { $0.key < $1.key }.prefix(groupsMax).map { name, backlog in
+    /// Warnings for share groups whose records are blocked by failing dead-letter writes.
+    private static func deadLetterFailureNotes(_ shares: ShareBacklogs) -> [Html] {
+        shares.groups.filter { $0.value.problem != nil }.sorted { $0.key < $1.key }.prefix(maxGroups).map {
+            name, backlog in
             Layout.note(
-                .bad, "<strong>Dead letters of \(GroupList.link(name, isShare: true)) wait:</strong> \(backlog.problem ?? "")")
+                .bad,
+                content:
+                    "<strong>Dead letters of \(GroupList.link(name, isShare: true)) wait:</strong> \(backlog.problem ?? "")"
+            )
         }
     }
 
-    private static func letters(_ shares: ShareBacklogs) -> [Html] {
-        shares.letters.prefix(groupsMax).map { topic in
+    private static func deadLetterNotes(_ shares: ShareBacklogs) -> [Html] {
+        shares.deadLetters.prefix(maxGroups).map { topic in
             Layout.note(
                 .warning,
-                """
-                <strong>\(Figures.count(topic.waitingCount, "dead letter"))</strong> in
-                <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group has given up.
-                """)
+                content: """
+                    <strong>\(DisplayFormat.count(topic.pendingCount, one: "dead letter"))</strong> in
+                    <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group has given up.
+                    """)
         }
     }
 
-    private static func charts(_ visit: Visit) -> Html {
-        let points = visit.activity.all
-        let size = points.last?.diskSize.map { " of \(Figures.bytes(Int($0)))" } ?? ""
-        let rate = { (value: Double) in "\(Figures.bytes(Int(value)))/s" }
+    private static func charts(_ request: PageRequest) -> Html {
+        let points = request.activity.all
+        let size = points.last?.diskSize.map { " of \(DisplayFormat.bytes(Int($0)))" } ?? ""
+        let rate = { (value: Double) in "\(DisplayFormat.bytes(Int(value)))/s" }
         return """
             <h2>This broker</h2>
             <div class="charts">
-            \(Chart.figure("Records in", Activity.rates(points, of: \.records), text: Figures.rate))
-            \(Chart.figure("Bytes in", Activity.rates(points, of: \.receivedBytes), text: rate))
-            \(Chart.figure("Bytes out", Activity.rates(points, of: \.sentBytes), text: rate))
-            \(Chart.figure("Lag of its groups", Activity.values(points, of: \.lag)) { Figures.short($0) })
-            \(Chart.figure("Disk use", Activity.values(points, of: \.diskBytes)) { "\(Figures.bytes(Int($0)))\(size)" })
+            \(Chart.figure("Records in", points: ActivityHistory.rates(points, of: \.records), text: DisplayFormat.rate))
+            \(Chart.figure("Bytes in", points: ActivityHistory.rates(points, of: \.receivedBytes), text: rate))
+            \(Chart.figure("Bytes out", points: ActivityHistory.rates(points, of: \.sentBytes), text: rate))
+            \(Chart.figure("Lag of its groups", points: ActivityHistory.values(points, of: \.lag)) { DisplayFormat.short($0) })
+            \(Chart.figure("Disk use", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
             </div>
             """
     }
 
-    private static func changes(_ person: Person) -> Html {
-        guard let events = try? EventPages.events(person), !events.isEmpty else { return .none }
+    private static func changes(_ userSession: UserSession) -> Html {
+        guard let events = try? EventPages.events(userSession), !events.isEmpty else { return .none }
         return """
             <h2>What has changed</h2>
-            \(EventPages.newest(events.prefix(eventsMax)))
+            \(EventPages.newest(events.prefix(maxEvents)))
             <p><a href="events">All changes</a></p>
             """
     }
 
-    private static func unread(_ reports: BrokerReports, _ shares: ShareBacklogs) -> Html {
+    private static func laggingGroups(_ reports: BrokerReports, shares: ShareBacklogs) -> Html {
         guard reports.hasMetrics || !shares.groups.isEmpty else { return .none }
         var lags = reports.groupLags
         for (name, backlog) in shares.groups { lags[name] = backlog.lag }
         let behind = lags.filter { $0.value.records > 0 }.sorted {
             ($1.value.records, $0.key) < ($0.value.records, $1.key)
         }
-        var table = Table("Groups with unread records", [.text("Group"), .number("Lag"), .number("Oldest unread")])
-        table.empty = "All groups have read everything."
-        table.rows = behind.prefix(groupsMax).map { name, lag in
+        var table = Table(
+            "Groups with unread records", columns: [.text("Group"), .number("Lag"), .number("Oldest unread")])
+        table.emptyMessage = "All groups have read everything."
+        table.rows = behind.prefix(maxGroups).map { name, lag in
             [
                 GroupList.link(name, isShare: shares.groups[name] != nil), lag.html,
                 lag.seconds > 0 ? "\(TimeExpression.text(Duration.seconds(lag.seconds)))" : "–",

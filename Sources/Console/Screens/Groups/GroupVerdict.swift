@@ -1,20 +1,22 @@
-// Why a group is behind, in a sentence, and what helps. The first cause that applies is the one that counts.
+// Explains why a group is lagging and suggests a fix. The first matching cause wins.
 
 import AdminClient
 import Basics
 import Client
 
-struct GroupVerdict {
+struct GroupDiagnosis {
     var tone: Layout.Tone
     var text: Html
 
     init(_ report: GroupLagReport, now: Timestamp) {
         self =
-            GroupVerdict.ofState(report) ?? GroupVerdict.ofStandstill(report, now) ?? GroupVerdict.ofMembers(report, now)
-            ?? GroupVerdict.ofPartitions(report) ?? GroupVerdict.ofSilence(report) ?? .ofPace(report)
+            GroupDiagnosis.diagnoseState(report) ?? GroupDiagnosis.diagnoseStall(report, now: now)
+            ?? GroupDiagnosis.diagnoseMembers(report, now: now)
+            ?? GroupDiagnosis.diagnosePartitions(report) ?? GroupDiagnosis.diagnoseMissingCommits(report)
+            ?? .diagnoseThroughput(report)
     }
 
-    private init(_ tone: Layout.Tone, _ text: Html) {
+    private init(_ tone: Layout.Tone, text: Html) {
         self.tone = tone
         self.text = text
     }
@@ -22,137 +24,153 @@ struct GroupVerdict {
     /// `12 records wait, the oldest for 3m20s`
     private static func backlog(_ report: GroupLagReport) -> Html {
         let age: Html = report.age.map { ", the oldest for \(TimeExpression.text($0))" } ?? .none
-        return "\(Figures.waiting(report.lag))\(age)"
+        return "\(DisplayFormat.waiting(report.lag))\(age)"
     }
 
-    private static func ofState(_ report: GroupLagReport) -> GroupVerdict? {
-        if let topic = report.group.markedTopic {
-            return GroupVerdict(
+    private static func diagnoseState(_ report: GroupLagReport) -> GroupDiagnosis? {
+        if let topic = report.group.redriveTopic {
+            return GroupDiagnosis(
                 .note,
-                """
-                <strong>These offsets are marks.</strong> They say which <a href="dead-letters?name=\(query: topic)">dead letters of
-                \(topic)</a> were put back. Nobody reads with this group: leave it as it is.
-                """)
+                text: """
+                    <strong>These offsets are marks.</strong> They say which <a href="dead-letters?name=\(query: topic)">dead letters of
+                    \(topic)</a> were put back. Nobody reads with this group: leave it as it is.
+                    """)
         }
         if let problem = report.history?.problem {
-            return GroupVerdict(.bad, "<strong>The application cannot run.</strong> \(problem.reason)<br>\(problem.remedy)")
+            return GroupDiagnosis(
+                .bad, text: "<strong>The application cannot run.</strong> \(problem.reason)<br>\(problem.remedy)")
         }
         if report.group.state == "NotReady" {
-            return GroupVerdict(
-                .bad, "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
+            return GroupDiagnosis(
+                .bad,
+                text: "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
         }
         if report.isPaused {
-            return GroupVerdict(
-                .warning, "<strong>The group is paused.</strong> \(backlog(report)). Its members read on when you resume it.")
+            return GroupDiagnosis(
+                .warning,
+                text:
+                    "<strong>The group is paused.</strong> \(backlog(report)). Its members read on when you resume it.")
         }
         guard !report.partitions.isEmpty else {
-            return GroupVerdict(.note, "<strong>Nothing to read.</strong> The group has no members, and has committed nothing.")
+            return GroupDiagnosis(
+                .note, text: "<strong>Nothing to read.</strong> The group has no members, and has committed nothing.")
         }
         guard report.lag > 0 else {
-            return GroupVerdict(.good, "<strong>Up to date.</strong> The group has read all records of its partitions.")
+            return GroupDiagnosis(
+                .good, text: "<strong>Up to date.</strong> The group has read all records of its partitions.")
         }
         return nil
     }
 
-    private static func ofStandstill(_ report: GroupLagReport, _ now: Timestamp) -> GroupVerdict? {
-        let text = StandstillText(report: report, now: now)
-        if let failing = text.failing { return GroupVerdict(.bad, failing) }
+    private static func diagnoseStall(_ report: GroupLagReport, now: Timestamp) -> GroupDiagnosis? {
+        let text = StallMessages(report: report, now: now)
+        if let failing = text.failing { return GroupDiagnosis(.bad, text: failing) }
         guard !report.group.members.isEmpty else {
-            return GroupVerdict(
+            return GroupDiagnosis(
                 .bad,
-                """
-                <strong>Nobody reads.</strong> The group has no members, and \(backlog(report)). Start its consumers.
-                \(lastLeave(report, now))
-                """)
+                text: """
+                    <strong>Nobody reads.</strong> The group has no members, and \(backlog(report)). Start its consumers.
+                    \(lastLeave(report, now: now))
+                    """)
         }
-        guard isRebalancing(report.group) else { return text.hanging.map { GroupVerdict(.bad, $0) } }
-        return text.awaited.map { GroupVerdict(.bad, $0) }
+        guard isRebalancing(report.group) else { return text.hanging.map { GroupDiagnosis(.bad, text: $0) } }
+        return text.blockingRebalance.map { GroupDiagnosis(.bad, text: $0) }
     }
 
-    private static func ofMembers(_ report: GroupLagReport, _ now: Timestamp) -> GroupVerdict? {
+    private static func diagnoseMembers(_ report: GroupLagReport, now: Timestamp) -> GroupDiagnosis? {
         if isRebalancing(report.group) {
-            return GroupVerdict(
+            return GroupDiagnosis(
                 .warning,
-                "<strong>A rebalance is going on</strong>, so that members wait for their partitions. \(lastEvent(report))")
+                text:
+                    "<strong>A rebalance is going on</strong>, so that members wait for their partitions. \(lastEvent(report))"
+            )
         }
-        let rebalances = recentRebalances(report, now)
+        let rebalances = recentRebalances(report, now: now)
         if rebalances >= 4 {
-            return GroupVerdict(
+            return GroupDiagnosis(
                 .bad,
-                """
-                <strong>One rebalance follows the other</strong>, \(rebalances) in the last ten minutes, and members read little
-                meanwhile. \(lastEvent(report)) The events below have the reasons.
-                """)
+                text: """
+                    <strong>One rebalance follows the other</strong>, \(rebalances) in the last ten minutes, and members read little
+                    meanwhile. \(lastEvent(report)) The events below have the reasons.
+                    """)
         }
         let silent = (report.history?.members ?? [:]).count { $0.value.isStale }
         guard silent > 0 else { return nil }
-        return GroupVerdict(
+        return GroupDiagnosis(
             .warning,
-            """
-            <strong>\(Figures.count(silent, "member")) sent no heartbeat for long.</strong> Without one, others get the partitions soon.
-            """)
+            text: """
+                <strong>\(DisplayFormat.count(silent, one: "member")) sent no heartbeat for long.</strong> Without one, others get the partitions soon.
+                """)
     }
 
-    private static func ofPartitions(_ report: GroupLagReport) -> GroupVerdict? {
+    private static func diagnosePartitions(_ report: GroupLagReport) -> GroupDiagnosis? {
         guard let row = report.partitions.first(where: { $0.lag > 0 && $0.reader == nil }) else { return nil }
-        return GroupVerdict(
+        return GroupDiagnosis(
             .warning,
-            """
-            <strong>No member reads \(row.partition.description).</strong> The members have subscribed to other topics, or the group has
-            just changed.
-            """)
+            text: """
+                <strong>No member reads \(row.partition.description).</strong> The members have subscribed to other topics, or the group has
+                just changed.
+                """)
     }
 
-    /// A partition in which nothing is committed for some seconds. Members may commit seldom, so it is too early for a cause.
-    private static func ofSilence(_ report: GroupLagReport) -> GroupVerdict? {
+    /// Reports a partition with lag and no commit for at least 10 seconds. Members may simply commit infrequently, so
+    /// no cause is given yet.
+    private static func diagnoseMissingCommits(_ report: GroupLagReport) -> GroupDiagnosis? {
         let silent = report.partitions.compactMap { row -> (partition: TopicPartition, time: Duration)? in
-            guard row.lag > 0, let age = row.age, let progress = report.history?.progress[row.partition] else { return nil }
+            guard row.lag > 0, let age = row.age, let progress = report.history?.timeSinceProgress[row.partition] else {
+                return nil
+            }
             return (row.partition, min(age, progress))
         }.max { $0.time < $1.time }
         guard let silent, silent.time >= .seconds(10) else { return nil }
-        return GroupVerdict(
+        return GroupDiagnosis(
             .note,
-            """
-            <strong>Nothing was committed in \(silent.partition.description) for \(TimeExpression.text(silent.time)),</strong> though
-            \(backlog(report)). After half a minute this page says whether a member hangs.
-            """)
+            text: """
+                <strong>Nothing was committed in \(silent.partition.description) for \(TimeExpression.text(silent.time)),</strong> though
+                \(backlog(report)). After half a minute this page says whether a member hangs.
+                """)
     }
 
-    /// Compares how fast the group reads with how fast records come.
-    private static func ofPace(_ report: GroupLagReport) -> GroupVerdict {
+    /// Compares the consume rate with the produce rate.
+    private static func diagnoseThroughput(_ report: GroupLagReport) -> GroupDiagnosis {
         let backlog = backlog(report)
         guard let read = report.readRate, let write = report.writeRate else {
-            return GroupVerdict(
-                .note, "<strong>\(backlog).</strong> This page measures how fast the group reads: a few seconds more.")
+            return GroupDiagnosis(
+                .note,
+                text: "<strong>\(backlog).</strong> This page measures how fast the group reads: a few seconds more.")
         }
-        let speeds: Html = "It reads \(Figures.rate(read)), and \(Figures.rate(write)) come in."
-        if report.lag < Int64(write * 15) { return GroupVerdict(.good, "<strong>Keeps up.</strong> \(backlog). \(speeds)") }
+        let speeds: Html = "It reads \(DisplayFormat.rate(read)), and \(DisplayFormat.rate(write)) come in."
+        if report.lag < Int64(write * 15) {
+            return GroupDiagnosis(.good, text: "<strong>Keeps up.</strong> \(backlog). \(speeds)")
+        }
         if read == 0 {
-            return GroupVerdict(
+            return GroupDiagnosis(
                 .bad,
-                """
-                <strong>The group reads nothing.</strong> \(backlog). Its members are connected and commit nothing: their programs may hang,
-                or fail before they commit. Their logs say more.
-                """)
+                text: """
+                    <strong>The group reads nothing.</strong> \(backlog). Its members are connected and commit nothing: their programs may hang,
+                    or fail before they commit. Their logs say more.
+                    """)
         }
         if let left = report.timeLeft {
-            return GroupVerdict(
-                .note, "<strong>Catching up</strong>, in about \(TimeExpression.text(left)). \(backlog). \(speeds)")
+            return GroupDiagnosis(
+                .note,
+                text: "<strong>Catching up</strong>, in about \(TimeExpression.text(left)). \(backlog). \(speeds)")
         }
         let advice: Html =
             report.readers < report.partitions.count
             ? "Start more consumers: there are \(report.readers) for \(report.partitions.count) partitions now."
             : "Each partition has its own consumer already: only faster ones help, or more partitions."
-        return GroupVerdict(.bad, "<strong>The group reads too slowly.</strong> \(backlog). \(speeds) \(advice)")
+        return GroupDiagnosis(
+            .bad, text: "<strong>The group reads too slowly.</strong> \(backlog). \(speeds) \(advice)")
     }
 
     private static func isRebalancing(_ group: DescribedGroup) -> Bool {
         ["preparingrebalance", "completingrebalance", "assigning", "reconciling"].contains(group.state.lowercased())
     }
 
-    private static func recentRebalances(_ report: GroupLagReport, _ now: Timestamp) -> Int {
+    private static func recentRebalances(_ report: GroupLagReport, now: Timestamp) -> Int {
         let events = report.history?.events ?? []
-        // Those that a pause begins and ends are no trouble.
+        // Ignore rebalances caused by pausing or resuming the group.
         return zip(events, events.dropFirst()).count { former, event in
             event.kind == "rebalance-began" && !["paused", "resumed"].contains(former.kind)
                 && now.milliseconds - event.time.milliseconds < 600_000
@@ -163,20 +181,30 @@ struct GroupVerdict {
         report.history?.events.last { !$0.reason.isEmpty }.map { "The last event: \($0.reason)." } ?? .none
     }
 
-    private static func lastLeave(_ report: GroupLagReport, _ now: Timestamp) -> Html {
-        guard let event = report.history?.events.last(where: { $0.kind == "member-left" || $0.kind == "member-fenced" }) else {
+    private static func lastLeave(_ report: GroupLagReport, now: Timestamp) -> Html {
+        guard let event = report.history?.events.last(where: { $0.kind == "member-left" || $0.kind == "member-fenced" })
+        else {
             return .none
         }
         let reason: Html = event.reason.isEmpty || event.reason == "it left" ? .none : ": \(event.reason)"
-        return " The last one left at \(Figures.time(event.time))\(reason).\(silence(before: event, report, now))"
+        return
+            " The last one left at \(DisplayFormat.time(event.time))\(reason).\(pollIntervalHint(before: event, report: report, now: now))"
     }
 
-    /// A client leaves by itself when its program does not ask for records for too long.
-    private static func silence(before event: GroupHistoryEvent, _ report: GroupLagReport, _ now: Timestamp) -> Html {
-        let stands = report.partitions.compactMap { $0.lag > 0 ? report.history?.progress[$0.partition] : nil }.min()
-        let gone = now.milliseconds - event.time.milliseconds
-        guard let stands, stands.wholeMilliseconds - gone > 60_000 else { return .none }
-        let time = TimeExpression.text(Duration.milliseconds(stands.wholeMilliseconds - gone))
+    /// Suggests that the member left because it exceeded max.poll.interval.ms, if it had stopped committing well
+    /// before.
+    private static func pollIntervalHint(before event: GroupHistoryEvent, report: GroupLagReport, now: Timestamp)
+        -> Html
+    {
+        let timeSinceProgress = report.partitions.compactMap {
+            $0.lag > 0 ? report.history?.timeSinceProgress[$0.partition] : nil
+        }.min()
+        let millisecondsSinceLeave = now.milliseconds - event.time.milliseconds
+        guard let timeSinceProgress, timeSinceProgress.wholeMilliseconds - millisecondsSinceLeave > 60_000 else {
+            return .none
+        }
+        let time = TimeExpression.text(
+            Duration.milliseconds(timeSinceProgress.wholeMilliseconds - millisecondsSinceLeave))
         return " It had committed nothing for \(time): perhaps one record took longer than max.poll.interval.ms."
     }
 }

@@ -1,46 +1,49 @@
-// What a group page says of members that make no progress. The record at fault is known to their logs alone: a member may have fetched
-// many before it fails. So the page names where to look, and leaves it to people to name the record behind which the group goes on.
+// Messages for the group page about members that make no progress. Only a member's own log identifies the offending
+// record, because it may have fetched many before failing. The messages therefore list candidates and let the operator
+// choose the offset to skip to.
 
 import AdminClient
 import Basics
 import Client
 
-struct StandstillText {
+struct StallMessages {
     let report: GroupLagReport
     let now: Timestamp
 
-    /// Members that come and go, and get no further. Nil if there are none.
+    /// Describes members that repeatedly join and leave without progress, if any.
     var failing: Html? {
-        for standstill in report.standstills {
-            guard case .departures(let count) = standstill.cause else { continue }
+        for stall in report.stalls {
+            guard case .departures(let count) = stall.cause else { continue }
             return """
-                <strong>Members fail again and again.</strong> \(Figures.count(count)) have gone since \(time(standstill)), and none has
-                come further. They may fail at \(candidates(standstill)). Their logs say why. \(way(standstill))
+                <strong>Members fail again and again.</strong> \(DisplayFormat.count(count)) have gone since \(time(stall)), and none has
+                come further. They may fail at \(candidates(stall)). Their logs say why. \(skipRecordLinks(stall))
                 \(report.group.members.isEmpty ? "Now the group has no members." : Html.none)
                 """
         }
         return nil
     }
 
-    /// Members that are there and commit nothing.
+    /// Describes members that are connected but not committing.
     var hanging: Html? {
-        let texts = report.standstills.prefix(3).compactMap { standstill -> Html? in
-            guard let member = standstill.member else { return nil }
+        let texts = report.stalls.prefix(3).compactMap { stall -> Html? in
+            guard let member = stall.member else { return nil }
             let place: Html =
-                standstill.readsElsewhere
-                ? "does not get further in \(standstill.candidates[0].partition.description)" : "stands still"
+                stall.readsElsewhere
+                ? "does not get further in \(stall.candidates[0].partition.description)" : "stands still"
             return """
-                <strong>\(member.clientId) \(place).</strong> It has committed nothing\(standstill.readsElsewhere ? " there" : Html.none) since
-                \(time(standstill)), though records wait. It may hang at \(candidates(standstill)). Its log says at which.
-                \(way(standstill)) Then restart the member: before, another one would get the same record.
+                <strong>\(member.clientId) \(place).</strong> It has committed nothing\(stall.readsElsewhere ? " there" : Html.none) since
+                \(time(stall)), though records wait. It may hang at \(candidates(stall)). Its log says at which.
+                \(skipRecordLinks(stall)) Then restart the member: before, another one would get the same record.
                 """
         }
         return texts.isEmpty ? nil : texts.joined(by: "<br>")
     }
 
     /// Members that hold up a rebalance.
-    var awaited: Html? {
-        guard let history = report.history, let begin = history.events.last(where: { $0.kind == "rebalance-began" })?.time else {
+    var blockingRebalance: Html? {
+        guard let history = report.history,
+            let begin = history.events.last(where: { $0.kind == "rebalance-began" })?.time
+        else {
             return nil
         }
         let time = Duration.milliseconds(now.milliseconds - begin.milliseconds)
@@ -52,21 +55,21 @@ struct StandstillText {
             """
     }
 
-    private func time(_ standstill: GroupStandstill) -> Html {
-        let begin = (now.milliseconds - standstill.duration.wholeMilliseconds) / 1000 * 1000
-        return "\(Figures.time(Timestamp(milliseconds: begin))), for \(TimeExpression.text(standstill.duration))"
+    private func time(_ stall: GroupStall) -> Html {
+        let begin = (now.milliseconds - stall.duration.wholeMilliseconds) / 1000 * 1000
+        return "\(DisplayFormat.time(Timestamp(milliseconds: begin))), for \(TimeExpression.text(stall.duration))"
     }
 
-    private func candidates(_ standstill: GroupStandstill) -> Html {
-        let links = standstill.candidates.prefix(6).map { RecordPage.link($0.partition, $0.offset) }
-        let rest = standstill.candidates.count - links.count
-        return standstill.candidates.count == 1
+    private func candidates(_ stall: GroupStall) -> Html {
+        let links = stall.candidates.prefix(6).map { RecordPage.link($0.partition, offset: $0.offset) }
+        let rest = stall.candidates.count - links.count
+        return stall.candidates.count == 1
             ? "the record at \(links.joined()), or soon after it"
             : "one of these records, or soon after: \(links.joined(by: ", "))\(rest > 0 ? " and \(rest) more" : Html.none)"
     }
 
-    private func way(_ standstill: GroupStandstill) -> Html {
-        let links = standstill.candidates.prefix(3).map { place -> Html in
+    private func skipRecordLinks(_ stall: GroupStall) -> Html {
+        let links = stall.candidates.prefix(3).map { place -> Html in
             let address: Html = "group-offsets?name=\(query: report.group.id)&amp;topic=\(query: place.partition.topic)"
             return """
                 <a href="\(address)&amp;partition=\(place.partition.partition)&amp;to=offset">go on behind it in

@@ -1,6 +1,6 @@
-// A queue or an exchange by its name: its addresses, and the head that its pages have in common.
+// Identifies a queue or exchange, and builds its URLs and the header shared by its pages.
 
-struct AmqpPlace {
+struct AmqpPageResource {
     enum Kind: String {
         case queue, exchange
     }
@@ -14,27 +14,30 @@ struct AmqpPlace {
         case purge = "Purge"
     }
 
-    /// What the API calls the exchange without a name.
+    /// The management API's name for the default exchange.
     static let defaultExchange = "amq.default"
 
     let kind: Kind
     let host: String
     let name: String
 
-    init(_ kind: Kind, _ name: String, in host: String) {
-        (self.kind, self.host) = (kind, host)
-        self.name = kind == .exchange && name.isEmpty ? AmqpPlace.defaultExchange : name
+    init(_ kind: Kind, name: String, in host: String) {
+        self.kind = kind
+        self.host = host
+        self.name = kind == .exchange && name.isEmpty ? AmqpPageResource.defaultExchange : name
     }
 
-    /// That of the page which is visited.
-    init(_ visit: Visit) {
-        let host = visit.query.exact("vhost")
-        self.init(visit.screen.hasPrefix("queue") ? .queue : .exchange, visit.query.exact("name"), in: host.isEmpty ? "/" : host)
+    /// The queue or exchange named by a page request.
+    init(_ request: PageRequest) {
+        let host = request.query.untrimmed("vhost")
+        self.init(
+            request.screen.hasPrefix("queue") ? .queue : .exchange, name: request.query.untrimmed("name"),
+            in: host.isEmpty ? "/" : host)
     }
 
-    var isDefaultExchange: Bool { kind == .exchange && name == AmqpPlace.defaultExchange }
+    var isDefaultExchange: Bool { kind == .exchange && name == AmqpPageResource.defaultExchange }
 
-    /// In the API.
+    /// The management API path.
     var path: [String] { ["\(kind.rawValue)s", host, name] }
 
     func address(_ tab: Tab = .summary) -> String {
@@ -42,36 +45,39 @@ struct AmqpPlace {
         return "\(screen)?\(Query().with(("vhost", host == "/" ? "" : host), ("name", name)).text)"
     }
 
-    /// JSON has replaced the bytes of a name that are no UTF-8, so that nothing is found by it.
+    /// Names with invalid UTF-8 are not linked: JSON encoding has replaced those bytes, so a lookup would fail.
     var link: Html {
         guard !name.unicodeScalars.contains("\u{fffd}") else {
-            return "<span class=\"name\">\(name)</span> \(Layout.mark(.note, "no UTF-8"))"
+            return "<span class=\"name\">\(name)</span> \(Layout.badge(.note, text: "no UTF-8"))"
         }
         return "<a class=\"name\" href=\"\(address())\">\(isDefaultExchange ? "(default)" : name)</a>"
     }
 
-    /// The words of a command that begins with this place.
-    func command(_ verb: String, _ more: [String] = []) -> [String] {
+    /// The arguments of a CLI command that targets this queue or exchange.
+    func command(_ verb: String, more: [String] = []) -> [String] {
         ["martlet", kind.rawValue, verb, name] + more + (host == "/" ? [] : ["-p", host])
     }
 
-    /// `object` is what the API says of the place.
-    func page(_ tab: Tab, _ object: ApiObject, _ body: Html, status: Int = 200) -> Reply {
-        let links = tabs(object).map { Layout.menuItem($0.rawValue, "\(address($0))", isCurrent: $0 == tab) }
+    /// `object` is the management API's description of this queue or exchange.
+    func page(_ tab: Tab, object: ApiObject, body: Html, status: Int = 200) -> PageResponse {
+        let links = tabs(object).map { Layout.menuItem($0.rawValue, address: "\(address($0))", isCurrent: $0 == tab) }
         let list: (text: String, address: String) = kind == .queue ? ("Queues", "queues") : ("Exchanges", "exchanges")
-        let marks = [Layout.mark(.note, object["type"].text)] + object.marks("durable", "auto_delete", "exclusive", "internal")
+        let badges =
+            [Layout.badge(.note, text: object["type"].text)]
+            + object.badges("durable", "auto_delete", "exclusive", "internal")
         let title = isDefaultExchange ? "The default exchange" : name
         let whole: Html = """
-            \(host == "/" ? Layout.path(list) : Layout.path(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
-            <div class="title"><h1>\(title)</h1><span>\(marks.joined(by: " "))</span></div>
+            \(host == "/" ? Layout.breadcrumbs(list) : Layout.breadcrumbs(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
+            <div class="title"><h1>\(title)</h1><span>\(badges.joined(by: " "))</span></div>
             <nav class="tabs" aria-label="This \(kind.rawValue)"><ul>\(links)</ul></nav>
             \(body)
             """
         let isLive = kind == .queue && tab == .summary
-        return .page(Page(title: "\(title): \(tab.rawValue)", section: .queues, body: whole, status: status, isLive: isLive))
+        return .page(
+            Page(title: "\(title): \(tab.rawValue)", section: .queues, body: whole, status: status, isLive: isLive))
     }
 
-    /// Nothing is taken from a stream, and only its connection uses an exclusive queue.
+    /// Messages cannot be removed from a stream, and only the owning connection can use an exclusive queue.
     private func tabs(_ object: ApiObject) -> [Tab] {
         guard kind == .queue else {
             return [.summary] + (object["internal"].isTrue ? [] : [.publish]) + (isDefaultExchange ? [] : [.bind])
@@ -82,18 +88,19 @@ struct AmqpPlace {
     }
 }
 
-/// What has become of a form. One that is refused stays on its page, with what was written into it.
+/// The result of a form submission. A rejected form is shown again with its input preserved.
 struct FormOutcome {
     private(set) var html = Html.none
     private(set) var status = 200
 
-    /// Runs `action` if the visit has sent a form.
-    init(_ visit: Visit, _ action: (Query) throws -> Html) throws {
-        guard let form = visit.form else { return }
+    /// Runs `action` if the request submitted a form.
+    init(_ request: PageRequest, action: (Query) throws -> Html) throws {
+        guard let form = request.form else { return }
         do {
             html = try action(form)
-        } catch let problem as Problem {
-            (html, status) = (Layout.note(.bad, "\(problem.text)"), 400)
+        } catch let problem as PageError {
+            html = Layout.note(.bad, content: "\(problem.text)")
+            status = 400
         }
     }
 }

@@ -1,30 +1,39 @@
-// The queues whose topics a person may see: the list for those who may not ask the management API. Only the leaders of the queues
-// on the page are asked.
+// The fallback queue list for users without management API access, built from the topics they may view. Only the
+// leaders of queues on the current page are queried.
 
 import AdminClient
 import Basics
 import Client
 
 enum QueueTopicList {
-    static func show(_ visit: Visit) throws -> Reply {
-        let word = visit.query["q"].lowercased()
-        let found = try QueueReport.queues(visit.person).filter { word.isEmpty || $0.name.lowercased().contains(word) }
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let searchTerm = request.query["q"].lowercased()
+        let found = try QueueReport.queues(client: request.userSession).filter {
+            searchTerm.isEmpty || $0.name.lowercased().contains(searchTerm)
+        }
         var table = Table(
             "Queues",
-            [.text("Queue"), .number("Ready"), .number("Unacked"), .number("Delayed"), .number("Dead letters"), .text("Topic")])
+            columns: [
+                .text("Queue"), .number("Ready"), .number("Unacked"), .number("Delayed"), .number("Dead letters"),
+                .text("Topic"),
+            ])
         var shown: [TopicInfo] = []
         var pages = table
-        pages.fill(found, visit.query) { queue in
+        pages.fill(found, query: request.query) { queue in
             shown.append(queue)
             return []
         }
-        let reports = Dictionary(try QueueReport.all(shown, visit.person).map { ($0.topic, $0) }) { first, _ in first }
-        table.fill(found, visit.query) { reports[$0.name].map(row) ?? [] }
-        table.empty = word.isEmpty ? "There are no queues. martlet queue create makes one." : "No queue has “\(word)” in its name."
+        let reports = Dictionary(try QueueReport.all(shown, client: request.userSession).map { ($0.topic, $0) }) {
+            first, _ in first
+        }
+        table.fill(found, query: request.query) { reports[$0.name].map(row) ?? [] }
+        table.emptyMessage =
+            searchTerm.isEmpty
+            ? "There are no queues. martlet queue create makes one." : "No queue has “\(searchTerm)” in its name."
         let body: Html = """
             <div class="title"><h1>Queues</h1></div>
-            \(Field.search("Find a queue", visit.query))
-            <p class="count" role="status">\(Figures.count(found.count, "queue"))</p>
+            \(FormField.search("Find a queue", query: request.query))
+            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "queue"))</p>
             \(table.html)
             \(Layout.commands(["martlet", "queue", "list"]))
             """
@@ -41,22 +50,23 @@ enum QueueTopicList {
 }
 
 extension QueueReport {
-    /// Those of the API's queues that are logs, by their topics. Whoever must not see a topic sees the rest.
-    static func all(behind queues: [ApiObject], _ person: Person) -> [String: QueueReport] {
+    /// Reports for the log-backed queues among `queues`, keyed by topic. Topics that the user may not view are omitted.
+    static func all(behind queues: [ApiObject], userSession: UserSession) -> [String: QueueReport] {
         let topics = queues.filter { $0["type"].text != "stream" }.map { $0["topic"].text }.filter { !$0.isEmpty }
-        guard person.hasKafkaAccess, !topics.isEmpty, let reports = try? all(QueueReport.queues(among: topics, person), person)
+        guard userSession.hasKafkaAccess, !topics.isEmpty,
+            let reports = try? all(QueueReport.queues(among: topics, client: userSession), client: userSession)
         else { return [:] }
         return Dictionary(reports.map { ($0.topic, $0) }) { first, _ in first }
     }
 
-    fileprivate static func cell(_ number: Int?) -> Html { number.map { "\(Figures.count($0))" } ?? "–" }
+    fileprivate static func cell(_ number: Int?) -> Html { number.map { "\(DisplayFormat.count($0))" } ?? "–" }
 
     var delayed: Html { QueueReport.cell(records?.delayed) }
 
-    /// Their number, with the way to them.
+    /// The dead-letter count, linked to the dead-letter page.
     var deadLetters: Html {
-        let count = QueueReport.cell(deadCount.map { Int(clamping: $0) })
-        guard let letterTopic, deadCount ?? 0 > 0 else { return count }
-        return "<a href=\"dead-letters?name=\(query: letterTopic)\">\(count)</a>"
+        let count = QueueReport.cell(deadLetterCount.map { Int(clamping: $0) })
+        guard let deadLetterTopic, deadLetterCount ?? 0 > 0 else { return count }
+        return "<a href=\"dead-letters?name=\(query: deadLetterTopic)\">\(count)</a>"
     }
 }

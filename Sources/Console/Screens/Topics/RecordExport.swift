@@ -1,4 +1,4 @@
-// What a search finds as a file: a JSON object in each line, as `martlet consume -o json` prints it, newest first.
+// Exports search results as newline-delimited JSON, newest first, in the format of `martlet consume -o json`.
 
 import Basics
 import Bytes
@@ -6,20 +6,23 @@ import Client
 import Reactor
 
 enum RecordExport {
-    private static let countMax = 10_000
-    private static let bytesMax = 16 << 20
-    private static let time: Duration = .seconds(10)
+    private static let maxCount = 10_000
+    private static let maxBytes = 16 << 20
+    private static let timeBudget: Duration = .seconds(10)
 
-    /// The last line of a file that lacks some of the results says so.
-    static func file(_ query: RecordQuery, _ person: Person) throws -> Reply {
-        var search = try query.search(person, partMax: .max)
+    /// If the export is truncated, its last line says so.
+    static func file(_ query: RecordQuery, userSession: UserSession) throws -> PageResponse {
+        var search = try query.search(userSession, maxFieldBytes: .max)
         let clock = SystemClock()
-        let end = clock.now + time
-        var (text, count) = ([UInt8](), 0)
-        while search.remaining > 0, count < countMax, text.count < bytesMax, clock.now < end {
-            let found = try search.advance(limit: min(RecordQuery.pageSize, countMax - count), isOver: { clock.now >= end }) {
+        let end = clock.now + timeBudget
+        var text: [UInt8] = []
+        var count = 0
+        while search.remaining > 0, count < maxCount, text.count < maxBytes, clock.now < end {
+            let found = try search.advance(
+                limit: min(RecordQuery.pageSize, maxCount - count), shouldStop: { clock.now >= end }
+            ) {
                 blocks in
-                try TopicRecords.fetch(query.filter, blocks, person)
+                try TopicRecords.fetch(query.filter, blocks: blocks, userSession: userSession)
             }
             for item in found { text += RecordJson.line(item.record, of: item.partition) }
             count += found.count

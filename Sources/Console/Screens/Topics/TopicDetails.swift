@@ -1,4 +1,4 @@
-// The partitions of a topic, who reads it, and its settings.
+// A topic's Partitions, Groups and Settings tabs.
 
 import AdminClient
 import Basics
@@ -7,23 +7,26 @@ import Environment
 import Reactor
 
 enum TopicDetails {
-    /// Time to ask groups one by one.
-    private static let askingTime: Duration = .seconds(3)
+    /// The time budget for querying groups individually.
+    private static let queryTimeBudget: Duration = .seconds(3)
 
     // MARK: Partitions
 
-    static func partitions(_ visit: Visit) throws -> Reply {
-        let topic = try visit.person.topic(visit.query["name"])
-        if let form = visit.form { return try add(form, topic, visit) }
-        let paging = Paging(topic.partitions.count, visit.query, size: 100)
+    static func partitions(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        if let form = request.form { return try add(form, topic: topic, request: request) }
+        let paging = Paging(topic.partitions.count, query: request.query, size: 100)
         let shown = Array(topic.partitions[paging.range])
-        let bounds = try visit.person.bounds(of: shown.map { TopicPartition(topic.name, $0.partition) })
-        let sizes: [ReplicaSize] = visit.person.call(within: .seconds(5)) { $0.sizes(of: [topic], completion: $1) }
+        let bounds = try request.userSession.bounds(of: shown.map { TopicPartition(topic.name, $0.partition) })
+        let sizes: [ReplicaSize] = request.userSession.call(within: .seconds(5)) {
+            $0.sizes(of: [topic], completion: $1)
+        }
         let bytes = Dictionary(sizes.map { ($0.partition.partition, $0.bytes) }) { first, _ in first }
         var table = Table(
             "Partitions",
-            [
-                .number("Partition"), .text("Leader"), .text("Replicas"), .number("First offset"), .number("End"), .number("Size"),
+            columns: [
+                .number("Partition"), .text("Leader"), .text("Replicas"), .number("First offset"), .number("End"),
+                .number("Size"),
                 .text("State"),
             ])
         table.rows = shown.map { partition in
@@ -31,29 +34,31 @@ enum TopicDetails {
             let missing = partition.replicas.filter { !partition.inSync.contains($0) }
             let state: Html =
                 partition.leader == .none
-                ? Layout.mark(.bad, "no leader")
+                ? Layout.badge(.bad, text: "no leader")
                 : missing.isEmpty
-                    ? Layout.mark(.good, "in sync")
-                    : Layout.mark(.warning, "behind: \(missing.map { "\($0)" }.joined(separator: ", "))")
+                    ? Layout.badge(.good, text: "in sync")
+                    : Layout.badge(.warning, text: "behind: \(missing.map { "\($0)" }.joined(separator: ", "))")
             return [
                 "\(partition.partition)", partition.leader == .none ? "none" : "\(partition.leader.rawValue)",
                 "\(partition.replicas.map { "\($0)" }.joined(separator: ", "))",
-                offsets.map { "\(Figures.count($0.start.rawValue))" } ?? "–",
-                offsets.map { "\(Figures.count($0.end.rawValue))" } ?? "–",
-                bytes[partition.partition].map { "\(Figures.bytes($0))" } ?? "–", state,
+                offsets.map { "\(DisplayFormat.count($0.start.rawValue))" } ?? "–",
+                offsets.map { "\(DisplayFormat.count($0.end.rawValue))" } ?? "–",
+                bytes[partition.partition].map { "\(DisplayFormat.bytes($0))" } ?? "–", state,
             ]
         }
         table.paging = paging
-        return try TopicHead.page(topic, .partitions, visit, isLive: true) { "\(table.html)\(addition(topic, visit.person))" }
+        return try TopicPageHeader.page(topic, tab: .partitions, request: request, isLive: true) {
+            "\(table.html)\(addPartitionsForm(topic, userSession: request.userSession))"
+        }
     }
 
-    private static func addition(_ topic: TopicInfo, _ person: Person) -> Html {
-        let field = Field(
-            title: "Partitions in all", name: "partitions", example: "\(topic.partitions.count + 1)",
+    private static func addPartitionsForm(_ topic: TopicInfo, userSession: UserSession) -> Html {
+        let field = FormField(
+            title: "Partitions in all", name: "partitions", placeholder: "\(topic.partitions.count + 1)",
             more: " required inputmode=\"numeric\"")
         return """
             <h2>More partitions</h2>
-            <form method="post" class="bar">\(Layout.token(person))
+            <form method="post" class="bar">\(Layout.csrfField(userSession))
             <div>\(field.html)</div>
             <button class="quiet">Add partitions</button>
             </form>
@@ -61,65 +66,76 @@ enum TopicDetails {
             """
     }
 
-    private static func add(_ form: Query, _ topic: TopicInfo, _ visit: Visit) throws -> Reply {
+    private static func add(_ form: Query, topic: TopicInfo, request: PageRequest) throws -> PageResponse {
         guard let count = Int32(form["partitions"]), count > topic.partitions.count else {
-            throw Problem("The topic has \(topic.partitions.count) partitions. Write a higher number. Nothing was changed.")
+            throw PageError(
+                "The topic has \(topic.partitions.count) partitions. Write a higher number. Nothing was changed.")
         }
-        let outcome: Admin.Outcome = try visit.person.ask { $0.createPartitions(of: topic.name, count: count, completion: $1) }
+        let outcome: Admin.Outcome = try request.userSession.perform {
+            $0.createPartitions(of: topic.name, count: count, completion: $1)
+        }
         if let error = outcome.error { throw error }
-        return .redirect("?\(visit.query.text)")
+        return .redirect("?\(request.query.text)")
     }
 
     // MARK: Groups
 
-    static func groups(_ visit: Visit) throws -> Reply {
-        let topic = try visit.person.topic(visit.query["name"])
-        let all: [ListedGroup] = try visit.person.ask { $0.listGroups(completion: $1) }
-        let readers = all.filter { $0.type != "share" && !$0.hasMarks }
-        let reports = try BrokerReports(visit.person)
-        let (lags, asked) =
-            reports.hasMetrics ? (reports.lags(of: topic.name), readers.count) : ask(readers, topic, visit.person)
-        let shares = ShareBacklogs(all, visit.person)
-        var table = Table("Groups that read the topic", [.text("Group"), .text("State"), .number("Lag")])
-        table.empty = "No group reads this topic."
+    static func groups(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        let all: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
+        let readers = all.filter { $0.type != "share" && !$0.isRedriveGroup }
+        let reports = try BrokerReports(request.userSession)
+        let (lags, queriedCount) =
+            reports.hasMetrics
+            ? (reports.lags(of: topic.name), readers.count)
+            : queryLags(readers, topic: topic, userSession: request.userSession)
+        let shares = ShareBacklogs(all, userSession: request.userSession)
+        var table = Table("Groups that read the topic", columns: [.text("Group"), .text("State"), .number("Lag")])
+        table.emptyMessage = "No group reads this topic."
         let found = all.compactMap { group in
-            (lags[group.id] ?? shares.groups[group.id]?.topics[topic.name].map { Int($0) }).map { (group: group, lag: $0) }
+            (lags[group.id] ?? shares.groups[group.id]?.topics[topic.name].map { Int($0) }).map {
+                (group: group, lag: $0)
+            }
         }
-        table.fill(found.sorted { ($1.lag, $0.group.id) < ($0.lag, $1.group.id) }, visit.query) { group, lag in
+        table.fill(found.sorted { ($1.lag, $0.group.id) < ($0.lag, $1.group.id) }, query: request.query) { group, lag in
             [
                 GroupList.link(group.id, isShare: group.type == "share"), "\(GroupList.state(group.state))",
-                "\(Figures.count(lag))",
+                "\(DisplayFormat.count(lag))",
             ]
         }
         let more: Html =
-            asked < readers.count ? "<p class=\"hint\">Of \(readers.count) groups, the first \(asked) were asked.</p>" : .none
-        return try TopicHead.page(topic, .groups, visit) { "\(table.html)\(more)" }
+            queriedCount < readers.count
+            ? "<p class=\"hint\">Of \(readers.count) groups, the first \(queriedCount) were asked.</p>" : .none
+        return try TopicPageHeader.page(topic, tab: .groups, request: request) { "\(table.html)\(more)" }
     }
 
-    /// Asks the coordinator of each group for its lag in the topic, for those who must not see the metrics. Returns how many had
-    /// the time.
-    private static func ask(_ groups: [ListedGroup], _ topic: TopicInfo, _ person: Person) -> (lags: [String: Int], asked: Int) {
-        let end = SystemClock().now + askingTime
-        var (lags, asked) = ([String: Int](), 0)
+    /// Queries each group's coordinator for its lag on the topic, for users who may not view metrics. Also returns how
+    /// many groups were queried within the time budget.
+    private static func queryLags(_ groups: [ListedGroup], topic: TopicInfo, userSession: UserSession) -> (
+        lags: [String: Int], asked: Int
+    ) {
+        let end = SystemClock().now + queryTimeBudget
+        var lags: [String: Int] = [:]
+        var queriedCount = 0
         for group in groups where SystemClock().now < end {
-            asked += 1
-            let found = try? VisitedGroup.open(group.id, person) {
-                try GroupPositions($0.coordinator, person, topics: [topic.name])
+            queriedCount += 1
+            let found = try? ConsoleGroupHandle.open(group.id, userSession: userSession) {
+                try GroupPositions($0.coordinator, client: userSession, topics: [topic.name])
             }
             guard let found, !found.positions.isEmpty else { continue }
             lags[group.id] = Int(found.positions.values.reduce(0) { $0 + $1.lag })
         }
-        return (lags, asked)
+        return (lags, queriedCount)
     }
 
     // MARK: Settings
 
-    static func settings(_ visit: Visit) throws -> Reply {
-        let topic = try visit.person.topic(visit.query["name"])
-        if visit.form != nil { return try Settings.change(.topic(topic.name), visit) }
-        return try TopicHead.page(topic, .settings, visit) {
+    static func settings(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        if request.form != nil { return try SettingsEditor.change(.topic(topic.name), request: request) }
+        return try TopicPageHeader.page(topic, tab: .settings, request: request) {
             """
-            \(try Settings.html(.topic(topic.name), visit))
+            \(try SettingsEditor.html(.topic(topic.name), request: request))
             <h2>Delete</h2>
             <p class="actions"><a class="button quiet" href="topic-empty?name=\(query: topic.name)">Delete all records</a>
             <a class="button quiet" href="topic-delete?name=\(query: topic.name)">Delete the topic</a></p>

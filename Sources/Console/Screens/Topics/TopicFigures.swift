@@ -1,4 +1,4 @@
-// What the list of topics and the head of a topic say of its records.
+// Record statistics shown in the topic list and on a topic's page.
 
 import AdminClient
 import Basics
@@ -6,55 +6,56 @@ import Client
 import Environment
 import Reactor
 
-struct TopicFigures {
-    /// The number of partitions on a page up to which their records are counted.
-    private static let partitionsMax = 2000
-    /// The same for the times of records, which brokers have to search.
-    private static let timedPartitionsMax = 500
+struct TopicPageStatistics {
+    /// Records are counted only if the page covers at most this many partitions.
+    private static let maxPartitions = 2000
+    /// The corresponding limit for timestamp lookups, which require a search on the broker.
+    private static let maxTimedPartitions = 500
     private static let minute: Int64 = 60_000
 
     var records: Int64 = 0
-    /// Records whose time is in the last minute; nil if nobody has looked.
+    /// Records with a timestamp in the last minute, or nil if not queried.
     var recent: Int64?
-    /// The newest time of a record.
+    /// The latest record timestamp.
     var last: Timestamp?
 
-    /// The figures by topic. Topics that the person must not see are left out; all are where they have too many partitions.
-    static func all(_ topics: [TopicInfo], _ person: Person) -> [String: TopicFigures] {
+    /// Statistics by topic, omitting topics that the user may not view. Empty if there are too many partitions.
+    static func all(_ topics: [TopicInfo], userSession: UserSession) -> [String: TopicPageStatistics] {
         let partitions = topics.flatMap(\.topicPartitions)
-        guard !partitions.isEmpty, partitions.count <= partitionsMax else { return [:] }
+        guard !partitions.isEmpty, partitions.count <= maxPartitions else { return [:] }
         let minuteAgo = Timestamp(milliseconds: SystemClock().wallClock.milliseconds - minute)
         let counted: [OffsetSpec] = [.end, .start]
         let all: [OffsetSpec] = [.end, .start, .time(minuteAgo), .maxTimestamp]
-        let wanted = partitions.count <= timedPartitionsMax ? all : counted
-        let found = try? person.offsets(partitions.with(wanted))
+        let wanted = partitions.count <= maxTimedPartitions ? all : counted
+        let found = try? userSession.offsets(partitions.with(wanted))
         var ends: [TopicPartition: Offset] = [:]
-        var figures: [String: TopicFigures] = [:]
+        var statistics: [String: TopicPageStatistics] = [:]
         for item in found ?? [] where item.error == nil {
             let topic = item.partition.topic
             guard item.spec != .end else {
                 ends[item.partition] = item.offset
                 continue
             }
-            // The end comes first in the answer, as in the question.
+            // Responses are in request order, so the end offset comes first.
             guard let end = ends[item.partition] else { continue }
             switch item.spec {
-            case .start: figures[topic, default: TopicFigures()].records += max(0, end - item.offset)
+            case .start: statistics[topic, default: TopicPageStatistics()].records += max(0, end - item.offset)
             case .time:
-                // Without such a record there is no offset.
+                // The offset is negative if no record is that recent.
                 let count = item.offset < .zero ? 0 : max(0, end - item.offset)
-                figures[topic, default: TopicFigures()].recent = (figures[topic]?.recent ?? 0) + count
+                statistics[topic, default: TopicPageStatistics()].recent = (statistics[topic]?.recent ?? 0) + count
             case .maxTimestamp where item.timestamp.milliseconds >= 0:
-                figures[topic, default: TopicFigures()].last = max(figures[topic]?.last ?? item.timestamp, item.timestamp)
+                statistics[topic, default: TopicPageStatistics()].last = max(
+                    statistics[topic]?.last ?? item.timestamp, item.timestamp)
             default: continue
             }
         }
-        return figures
+        return statistics
     }
 
     /// The bytes on the leaders by topic.
-    static func sizes(_ topics: [TopicInfo], _ person: Person) -> [String: Int64] {
-        let bytes: [ReplicaSize] = person.call(within: .seconds(3)) { $0.sizes(of: topics, completion: $1) }
+    static func sizes(_ topics: [TopicInfo], userSession: UserSession) -> [String: Int64] {
+        let bytes: [ReplicaSize] = userSession.call(within: .seconds(3)) { $0.sizes(of: topics, completion: $1) }
         return Dictionary(bytes.map { ($0.partition.topic, $0.bytes) }, uniquingKeysWith: +)
     }
 }

@@ -1,9 +1,9 @@
-// What the pages of one topic have in common: its name, and the way to the others.
+// The header and tabs shared by a topic's pages.
 
 import AdminClient
 import Client
 
-enum TopicHead {
+enum TopicPageHeader {
     enum Tab: String, CaseIterable {
         case records = "Records"
         case partitions = "Partitions"
@@ -11,7 +11,7 @@ enum TopicHead {
         case delayed = "Delayed"
         case settings = "Settings"
         case produce = "Produce"
-        /// Only for a topic that has some.
+        /// Only for topics that contain dead letters.
         case deadLetters = "Dead letters"
 
         var screen: String {
@@ -23,36 +23,38 @@ enum TopicHead {
         }
     }
 
-    static func html(_ topic: TopicInfo, _ tab: Tab?) -> Html {
+    static func html(_ topic: TopicInfo, tab: Tab?) -> Html {
         let links = Tab.allCases.filter { $0 != .deadLetters || tab == $0 }.map { other -> Html in
-            Layout.menuItem(other.rawValue, "\(other.screen)?name=\(query: topic.name)", isCurrent: other == tab)
+            Layout.menuItem(
+                other.rawValue, address: "\(other.screen)?name=\(query: topic.name)", isCurrent: other == tab)
         }
         return """
-            \(Layout.path(("Topics", "topics")))
-            <div class="title"><h1>\(topic.name)</h1>\(TopicMarks.html(topic))</div>
+            \(Layout.breadcrumbs(("Topics", "topics")))
+            <div class="title"><h1>\(topic.name)</h1>\(TopicBadges.html(topic))</div>
             <nav class="tabs" aria-label="Topic"><ul>\(links)</ul></nav>
             """
     }
 
-    /// The page of a tab. If the person lacks the right for its content, that stands below the tabs, so that the way to the others
-    /// stays.
+    /// Renders a tab. Authorization errors appear below the tabs so that navigation stays available.
     static func page(
-        _ topic: TopicInfo, _ tab: Tab?, _ visit: Visit, isLive: Bool = false, _ content: () throws -> Html
-    ) throws -> Reply {
+        _ topic: TopicInfo, tab: Tab?, request: PageRequest, isLive: Bool = false, content: () throws -> Html
+    ) throws -> PageResponse {
         var page = Page(
-            title: tab.map { "\(topic.name): \($0.rawValue)" } ?? topic.name, section: .topics, body: .none, isLive: isLive)
+            title: tab.map { "\(topic.name): \($0.rawValue)" } ?? topic.name, section: .topics, body: .none,
+            isLive: isLive)
         do {
-            page.body = "\(html(topic, tab))\(try content())"
-        } catch let error as ClientError where error.isMissingRight {
-            page.body = "\(html(topic, tab))\(closed(topic, tab, visit.person))"
+            page.body = "\(html(topic, tab: tab))\(try content())"
+        } catch let error as ClientError where error.isAuthorizationFailure {
+            page.body =
+                "\(html(topic, tab: tab))\(permissionDeniedNote(topic, tab: tab, userSession: request.userSession))"
             page.status = 403
         }
         return .page(page)
     }
 
-    /// Says what the person must not do here, and who can change that.
-    private static func closed(_ topic: TopicInfo, _ tab: Tab?, _ person: Person) -> Html {
-        let (deed, operation) =
+    /// Explains which permission the user lacks and how an operator can grant it.
+    private static func permissionDeniedNote(_ topic: TopicInfo, tab: Tab?, userSession: UserSession) -> Html {
+        let (action, operation) =
             switch tab {
             case .records, .delayed, .deadLetters: ("read the records of", "read")
             case .settings: ("see the settings of", "describe-configs")
@@ -60,10 +62,10 @@ enum TopicHead {
             case .partitions, .groups: ("see this of", "describe")
             case nil: ("delete", "delete")
             }
-        let user = person.name ?? "USER"
+        let user = userSession.name ?? "USER"
         return """
-            \(Layout.note(.note, "<strong>You may not \(deed) \(topic.name).</strong> Somebody who looks after the cluster can allow it:"))
-            <pre><code>\(Layout.line(["martlet", "acl", "add", "--allow", user, "--operation", operation, "--topic", topic.name]))</code></pre>
+            \(Layout.note(.note, content: "<strong>You may not \(action) \(topic.name).</strong> Somebody who looks after the cluster can allow it:"))
+            <pre><code>\(Layout.shellLine(["martlet", "acl", "add", "--allow", user, "--operation", operation, "--topic", topic.name]))</code></pre>
             """
     }
 }

@@ -9,14 +9,14 @@ enum JoinGroupHandler {
     /// The first version that allows a null protocol name.
     private static let firstVersionWithNullProtocol: Int16 = 7
 
-    static func handle(_ request: JoinGroupRequest, _ call: Call) {
+    static func handle(_ request: JoinGroupRequest, call: Call) {
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.askCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
-            core.joinGroup(request, client, token, moment)
-        } then: { outcome in
-            var response = outcome.reply { .error(request.memberId, $0) }
+        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
+            core.joinGroup(request, client: client, token: token, moment: moment)
+        } completion: { outcome in
+            var response = outcome.reply { .error(request.memberId, code: $0) }
             if call.version < firstVersionWithNullProtocol { response.protocolName = response.protocolName ?? "" }
-            call.answer(response)
+            call.respond(response)
         }
     }
 }
@@ -25,46 +25,46 @@ enum SyncGroupHandler {
     /// The first version in which members name their protocol.
     private static let firstVersionWithProtocolName: Int16 = 5
 
-    static func handle(_ request: SyncGroupRequest, _ call: Call) {
+    static func handle(_ request: SyncGroupRequest, call: Call) {
         if call.version >= firstVersionWithProtocolName, request.protocolType == nil || request.protocolName == nil {
-            return call.answer(SyncGroupResponse { $0.errorCode = .inconsistentGroupProtocol })
+            return call.respond(SyncGroupResponse { $0.errorCode = .inconsistentGroupProtocol })
         }
-        call.askCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
-            core.syncGroup(request, token, moment)
-        } then: { outcome in
+        call.submitToCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
+            core.syncGroup(request, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
-            case .success(let response): call.answer(response)
-            // The coordinator has lost the rebalance, so all members must join again. Most clients do not expect
+            case .success(let response): call.respond(response)
+            // The coordinator has lost the rebalance, so all members must rejoin. Most clients do not expect
             // COORDINATOR_LOAD_IN_PROGRESS here.
-            case .failure(.loading): call.answer(SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
-            case .failure(let error): call.answer(SyncGroupResponse { $0.errorCode = error.code })
+            case .failure(.loading): call.respond(SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
+            case .failure(let error): call.respond(SyncGroupResponse { $0.errorCode = error.code })
             }
         }
     }
 }
 
 enum HeartbeatHandler {
-    static func handle(_ request: HeartbeatRequest, _ call: Call) {
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.leasedHeartbeat(request, token, moment)
-        } then: { outcome in
+    static func handle(_ request: HeartbeatRequest, call: Call) {
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.leasedHeartbeat(request, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
-            case .success(let reply): call.answer(reply.response, repeatedBy: reply.lease)
+            case .success(let reply): call.respond(reply.response, repeatedBy: reply.lease)
             // The sessions of the members begin when the group is loaded, so no member can have missed a heartbeat yet.
-            case .failure(.loading): call.answer(HeartbeatResponse())
-            case .failure(let error): call.answer(HeartbeatResponse { $0.errorCode = error.code })
+            case .failure(.loading): call.respond(HeartbeatResponse())
+            case .failure(let error): call.respond(HeartbeatResponse { $0.errorCode = error.code })
             }
         }
     }
 }
 
 enum LeaveGroupHandler {
-    static func handle(_ request: LeaveGroupRequest, _ call: Call) {
+    static func handle(_ request: LeaveGroupRequest, call: Call) {
         let client = call.groupClient()
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.leaveGroup(request, client, token, moment)
-        } then: { outcome in
-            call.answer(outcome.reply { code in LeaveGroupResponse { $0.errorCode = code } })
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.leaveGroup(request, client: client, token: token, moment: moment)
+        } completion: { outcome in
+            call.respond(outcome.reply { code in LeaveGroupResponse { $0.errorCode = code } })
         }
     }
 }

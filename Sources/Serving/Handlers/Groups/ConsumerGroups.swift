@@ -15,32 +15,33 @@ private func servesConsumerGroups(_ shard: Shard) -> Bool {
 }
 
 enum ConsumerGroupHeartbeatHandler {
-    static func handle(_ request: ConsumerGroupHeartbeatRequest, _ call: Call) {
-        guard servesConsumerGroups(call.shard) else { return fail(.unsupportedVersion, call) }
+    static func handle(_ request: ConsumerGroupHeartbeatRequest, call: Call) {
+        guard servesConsumerGroups(call.shard) else { return fail(.unsupportedVersion, call: call) }
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.leasedHeartbeat(request, client, token, moment)
-        } then: { outcome in
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.leasedHeartbeat(request, client: client, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
-            case .success(let reply): call.answer(reply.response, repeatedBy: reply.lease)
-            case .failure(let error): fail(error.code, call)
+            case .success(let reply): call.respond(reply.response, repeatedBy: reply.lease)
+            case .failure(let error): fail(error.code, call: call)
             }
         }
     }
 
-    private static func fail(_ code: ErrorCode, _ call: Call) {
-        call.answer(ConsumerGroupHeartbeatResponse { $0.errorCode = code })
+    private static func fail(_ code: ErrorCode, call: Call) {
+        call.respond(ConsumerGroupHeartbeatResponse { $0.errorCode = code })
     }
 }
 
 enum ConsumerGroupDescribeHandler {
-    static func handle(_ request: ConsumerGroupDescribeRequest, _ call: Call) {
+    static func handle(_ request: ConsumerGroupDescribeRequest, call: Call) {
         call.describeGroups(
-            request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: servesConsumerGroups(call.shard)
+            request.groupIds, withOperations: request.includeAuthorizedOperations,
+            isServed: servesConsumerGroups(call.shard)
         ) {
-            $0.describeConsumerGroup($1, $2, $3)
+            $0.describeConsumerGroup($1, token: $2, moment: $3)
         } done: { groups in
-            call.answer(ConsumerGroupDescribeResponse { $0.groups = groups })
+            call.respond(ConsumerGroupDescribeResponse { $0.groups = groups })
         }
     }
 }

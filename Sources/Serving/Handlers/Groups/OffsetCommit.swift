@@ -1,4 +1,5 @@
-// OffsetCommit, which is translated for `GroupCoordinators.commit`, and OffsetDelete, whose unknown partitions get their errors here.
+// OffsetCommit, which is translated for `GroupCoordinators.commit`, and OffsetDelete, whose unknown partitions get
+// their errors here.
 
 import Basics
 import ClusterImage
@@ -8,12 +9,15 @@ import Replicas
 import WireProtocol
 
 enum OffsetCommitHandler {
-    /// The first version that names topics by id.
+    /// The first version that names topics by ID.
     private static let firstVersionWithTopicIds: Int16 = 10
 
-    static func handle(_ request: OffsetCommitRequest, _ call: Call) {
-        let parts = CommitParts(OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
-        call.shard.groups.commit(parts, by: call.groupClient(), within: call.postDelay) { call.answer(OffsetCommitResponse($0)) }
+    static func handle(_ request: OffsetCommitRequest, call: Call) {
+        let parts = ResolvedOffsetCommit(
+            OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
+        call.shard.groups.commit(parts, by: call.groupClient(), within: call.postDelay) {
+            call.respond(OffsetCommitResponse($0))
+        }
     }
 }
 
@@ -22,7 +26,7 @@ extension OffsetCommit {
         let topics = request.topics.map { topic in
             Topic(
                 topic.name, id: topic.topicId,
-                topic.partitions.map {
+                partitions: topic.partitions.map {
                     .init(
                         $0.partitionIndex, offset: $0.committedOffset, leaderEpoch: $0.committedLeaderEpoch,
                         metadata: $0.committedMetadata)
@@ -39,9 +43,13 @@ extension OffsetCommitResponse {
         self.init {
             $0.topics = result.map { topic in
                 .init {
-                    ($0.name, $0.topicId) = (topic.name, topic.id)
+                    $0.name = topic.name
+                    $0.topicId = topic.id
                     $0.partitions = topic.partitions.map { done in
-                        .init { ($0.partitionIndex, $0.errorCode) = (done.index, done.error) }
+                        .init {
+                            $0.partitionIndex = done.index
+                            $0.errorCode = done.error
+                        }
                     }
                 }
             }
@@ -52,26 +60,28 @@ extension OffsetCommitResponse {
 enum OffsetDeleteHandler {
     private typealias Topic = OffsetDeleteResponse.OffsetDeleteResponseTopic
 
-    static func handle(_ request: OffsetDeleteRequest, _ call: Call) {
+    static func handle(_ request: OffsetDeleteRequest, call: Call) {
         var known = request
         known.topics = []
         var unknown: [Topic] = []
         for topic in request.topics {
             let partitions = call.shard.view.topic(topic.name)?.image.partitions ?? [:]
-            var asked = topic
-            asked.partitions = topic.partitions.filter { partitions[$0.partitionIndex] != nil }
-            if !asked.partitions.isEmpty || topic.partitions.isEmpty { known.topics.append(asked) }
-            asked.partitions = topic.partitions.filter { partitions[$0.partitionIndex] == nil }
-            if !asked.partitions.isEmpty { unknown.append(Topic(refusing: asked, .unknownTopicOrPartition)) }
+            var requested = topic
+            requested.partitions = topic.partitions.filter { partitions[$0.partitionIndex] != nil }
+            if !requested.partitions.isEmpty || topic.partitions.isEmpty { known.topics.append(requested) }
+            requested.partitions = topic.partitions.filter { partitions[$0.partitionIndex] == nil }
+            if !requested.partitions.isEmpty { unknown.append(Topic(refusing: requested, .unknownTopicOrPartition)) }
         }
-        let asked = known
+        let requested = known
         let client = call.groupClient()
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.deleteOffsets(asked, client, token, moment)
-        } then: { outcome in
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.deleteOffsets(requested, client: client, token: token, moment: moment)
+        } completion: { outcome in
             var response = outcome.reply { code in OffsetDeleteResponse { $0.errorCode = code } }
-            if !response.errorCode.isError { response.topics.append(unknown, by: \.name) { $0.partitions += $1.partitions } }
-            call.answer(response)
+            if !response.errorCode.isError {
+                response.topics.append(unknown, by: \.name) { $0.partitions += $1.partitions }
+            }
+            call.respond(response)
         }
     }
 }

@@ -11,27 +11,29 @@ import Shares
 import WireProtocol
 
 enum ShareGroupHeartbeatHandler {
-    static func handle(_ request: ShareGroupHeartbeatRequest, _ call: Call) {
-        guard call.shard.shares.isServed else { return fail(.unsupportedVersion, call) }
-        // Members stay until they leave.
+    static func handle(_ request: ShareGroupHeartbeatRequest, call: Call) {
+        guard call.shard.shares.isEnabled else { return fail(.unsupportedVersion, call: call) }
+        // Only joins need the feature. Existing members may stay.
         if request.memberEpoch == 0, let error = call.shard.node.error(without: .shareGroups) {
-            return fail(error.code, call, error.text)
+            return fail(error.code, call: call, message: error.text)
         }
         let client = call.groupClient()
-        call.shard.groups.ask(request.groupId) { core, token, moment in
-            core.shareGroupHeartbeat(request, client, token, moment)
-        } then: { outcome in
+        call.shard.groups.submit(request.groupId) { core, token, moment in
+            core.shareGroupHeartbeat(request, client: client, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
             case .success(let reply):
-                call.answer(reply.response)
-                if let initialization = reply.initialization { call.shard.shares.starts.begin(initialization) { _ in } }
-            case .failure(let error): fail(error.code, call)
+                call.respond(reply.response)
+                if let initialization = reply.initialization {
+                    call.shard.shares.initializer.initialize(initialization) { _ in }
+                }
+            case .failure(let error): fail(error.code, call: call)
             }
         }
     }
 
-    private static func fail(_ code: ErrorCode, _ call: Call, _ message: String? = nil) {
-        call.answer(
+    private static func fail(_ code: ErrorCode, call: Call, message: String? = nil) {
+        call.respond(
             ShareGroupHeartbeatResponse {
                 $0.errorCode = code
                 $0.errorMessage = message
@@ -40,12 +42,15 @@ enum ShareGroupHeartbeatHandler {
 }
 
 enum ShareGroupDescribeHandler {
-    static func handle(_ request: ShareGroupDescribeRequest, _ call: Call) {
-        let (withOperations, isServed) = (request.includeAuthorizedOperations, call.shard.shares.isServed)
-        call.describeGroups(request.groupIds, withOperations: withOperations, isServed: isServed, isExplained: true) {
-            $0.describeShareGroup($1, $2, $3)
+    static func handle(_ request: ShareGroupDescribeRequest, call: Call) {
+        let withOperations = request.includeAuthorizedOperations
+        let isServed = call.shard.shares.isEnabled
+        call.describeGroups(
+            request.groupIds, withOperations: withOperations, isServed: isServed, includesErrorMessage: true
+        ) {
+            $0.describeShareGroup($1, token: $2, moment: $3)
         } done: { groups in
-            call.answer(ShareGroupDescribeResponse { $0.groups = groups })
+            call.respond(ShareGroupDescribeResponse { $0.groups = groups })
         }
     }
 }

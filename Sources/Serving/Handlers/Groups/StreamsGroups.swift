@@ -1,4 +1,5 @@
-// StreamsGroupHeartbeat, StreamsGroupDescribe and StreamsGroupTopologyDescriptionUpdate: groups of Kafka Streams (KIP-1071).
+// StreamsGroupHeartbeat, StreamsGroupDescribe and StreamsGroupTopologyDescriptionUpdate: groups of Kafka Streams
+// (KIP-1071).
 
 import Authorization
 import Basics
@@ -24,62 +25,68 @@ private func streamsError(_ shard: Shard) -> String? {
 enum StreamsGroupHeartbeatHandler {
     private static let creationTimeout: Duration = .seconds(10)
 
-    static func handle(_ request: StreamsGroupHeartbeatRequest, _ call: Call) {
-        if let text = streamsError(call.shard) { return fail(.unsupportedVersion, call, text) }
-        // Members stay until they leave.
+    static func handle(_ request: StreamsGroupHeartbeatRequest, call: Call) {
+        if let text = streamsError(call.shard) { return fail(.unsupportedVersion, call: call, message: text) }
+        // Only joins need the feature. Existing members may stay.
         if request.memberEpoch == 0, let error = call.shard.node.error(without: .streamsGroups) {
-            return fail(error.code, call, error.text)
+            return fail(error.code, call: call, message: error.text)
         }
         let client = call.groupClient()
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.streamsGroupHeartbeat(request, client, token, moment)
-        } then: { outcome in
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.streamsGroupHeartbeat(request, client: client, token: token, moment: moment)
+        } completion: { outcome in
             switch outcome {
             case .success(let reply):
-                if !reply.topicsToCreate.isEmpty { create(reply.topicsToCreate, of: request.groupId, call) }
-                call.answer(reply.response, repeatedBy: reply.lease)
-            case .failure(let error): fail(error.code, call)
+                if !reply.topicsToCreate.isEmpty { create(reply.topicsToCreate, of: request.groupId, call: call) }
+                call.respond(reply.response, repeatedBy: reply.lease)
+            case .failure(let error): fail(error.code, call: call)
             }
         }
     }
 
-    /// Has the controller create internal topics in the name of the client, and tells the coordinator which are still missing.
-    private static func create(_ topics: [CreateTopicsRequest.CreatableTopic], of groupId: String, _ call: Call) {
-        let (shard, client) = (call.shard, RequestingClient(of: call, version: CreateTopicsRequest.versions.upperBound))
+    /// Has the controller create internal topics on behalf of the client, and tells the coordinator which are still
+    /// missing.
+    private static func create(_ topics: [CreateTopicsRequest.CreatableTopic], of groupId: String, call: Call) {
+        let shard = call.shard
+        let client = RequestingClient(of: call, version: CreateTopicsRequest.versions.upperBound)
         let request = CreateTopicsRequest { $0.topics = topics }
         shard.node.sendToController(request, of: client, timeout: creationTimeout, on: call.loop) { result in
             let response = (try? result.get()) ?? request.errorResponse(.requestTimedOut)
-            // An existing topic is one that this node has not heard of yet.
+            // TOPIC_ALREADY_EXISTS only means that this node's metadata is behind.
             let failures = response.topics.filter { $0.errorCode.isError && $0.errorCode != .topicAlreadyExists }
                 .map { (topic: $0.name, reason: $0.errorMessage ?? $0.errorCode.message) }
-            shard.groups.ask(groupId) { core, token, _ in
-                core.endTopicCreation(of: groupId, failures: failures, token)
-            } then: { _ in
+            shard.groups.submit(groupId) { core, token, _ in
+                core.endTopicCreation(of: groupId, failures: failures, token: token)
+            } completion: { _ in
             }
         }
     }
 
-    private static func fail(_ code: ErrorCode, _ call: Call, _ message: String? = nil) {
-        call.answer(StreamsGroupHeartbeatResponse { ($0.errorCode, $0.errorMessage) = (code, message) })
+    private static func fail(_ code: ErrorCode, call: Call, message: String? = nil) {
+        call.respond(
+            StreamsGroupHeartbeatResponse {
+                $0.errorCode = code
+                $0.errorMessage = message
+            })
     }
 }
 
 enum StreamsGroupDescribeHandler {
-    static func handle(_ request: StreamsGroupDescribeRequest, _ call: Call) {
+    static func handle(_ request: StreamsGroupDescribeRequest, call: Call) {
         let isServed = streamsError(call.shard) == nil
         call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: isServed) {
             core, id, token, _ in
-            core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token)
+            core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token: token)
         } done: { groups in
-            call.answer(StreamsGroupDescribeResponse { $0.groups = groups })
+            call.respond(StreamsGroupDescribeResponse { $0.groups = groups })
         }
     }
 }
 
 enum TopologyDescriptionHandler {
-    /// Kafka keeps descriptions only with a plug-in, and responds so without one. No heartbeat asks for a description.
-    static func handle(_ request: StreamsGroupTopologyDescriptionUpdateRequest, _ call: Call) {
-        call.answer(
+    /// Responds as Kafka does without a topology description plug-in. Heartbeat responses never request a description.
+    static func handle(_ request: StreamsGroupTopologyDescriptionUpdateRequest, call: Call) {
+        call.respond(
             StreamsGroupTopologyDescriptionUpdateResponse {
                 $0.errorCode = .unsupportedVersion
                 $0.errorMessage = "The broker has no streams group topology description plugin configured."

@@ -1,4 +1,4 @@
-// What a leader does only for fetches of followers: it records their progress, and slows down throttled ones.
+// The leader's handling of follower fetches: progress tracking and replication throttling.
 
 import Basics
 import Environment
@@ -9,8 +9,8 @@ import Replicas
 import Replication
 
 extension FetchHandler {
-    /// Records that `follower` has all records below the offsets that it fetches. Called once for each request, since a parked
-    /// request says nothing new.
+    /// Records that `follower` has all records below its fetch offsets. Called once per request, because the offsets do
+    /// not change while it is parked.
     func recordFollowerProgress(_ follower: NodeId, brokerEpoch: Int64) {
         let replicas = shard.replicas
         let view = shard.view
@@ -30,8 +30,9 @@ extension FetchHandler {
             let fetch = ReplicaFetch(
                 replica: follower, brokerEpoch: brokerEpoch, offset: offset, startOffset: Offset(state.logStartOffset),
                 isEligible: eligibleEpoch != nil && (brokerEpoch < 0 || brokerEpoch == eligibleEpoch))
-            switch replica.recordFetch(fetch, in: epoch, at: call.loop.now, lagMax: replicas.replicaLagMax) {
-            case .success(let mayJoin): if mayJoin { replicas.proposeInSyncChange(replica, view.eligibleEpochs) }
+            switch replica.recordFetch(fetch, in: epoch, at: call.loop.now, maxLag: replicas.maxReplicaLag) {
+            case .success(let mayJoin):
+                if mayJoin { replicas.proposeInSyncChange(replica, eligible: view.eligibleEpochs) }
             case .failure(.unknownReplica):
                 // The follower may already know an assignment that this node does not know yet.
                 followerErrors[key] = state.position.leaderEpoch.rawValue >= 0 ? .futureLeaderEpoch : .notLeader
@@ -41,16 +42,17 @@ extension FetchHandler {
     }
 
     /// Whether `follower` gets no records now: it is throttled and not in sync, and the quota is exceeded (KIP-73).
-    func isThrottled(_ follower: NodeId, _ replica: Partition, _ topic: TopicView) -> Bool {
+    func isThrottled(_ follower: NodeId, replica: Partition, topic: TopicView) -> Bool {
         let replicas = shard.replicas
-        guard topic.isThrottledLeader(replica.id.partition, on: replicas.node.nodeId), let leader = replica.leader else {
+        guard topic.isThrottledLeader(replica.id.partition, on: replicas.node.nodeId), let leader = replica.leader
+        else {
             return false
         }
         return !leader.inSync.contains(follower) && replicas.quotas.leader.isExceeded(replicas, at: call.loop.now)
     }
 
     /// Returns the result for a throttled follower. Nothing wakes its request: it gets records when it fetches again.
-    func throttledResult(_ replica: Partition, _ position: ReadPosition) -> PartitionRead {
+    func throttledResult(_ replica: Partition, position: ReadPosition) -> PartitionRead {
         var result = PartitionRead(withoutRecordsOf: replica)
         result.divergence = replica.divergence(from: position)
         return result
@@ -62,7 +64,9 @@ extension FetchHandler {
         var bytes = 0
         for index in results.indices where results[index].count > 0 {
             let key = partitions[index].key
-            if topic(key)?.isThrottledLeader(key.partition, on: replicas.node.nodeId) ?? false { bytes += results[index].count }
+            if topic(key)?.isThrottledLeader(key.partition, on: replicas.node.nodeId) ?? false {
+                bytes += results[index].count
+            }
         }
         replicas.quotas.leader.record(bytes, at: call.loop.now)
     }

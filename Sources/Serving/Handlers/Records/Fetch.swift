@@ -1,5 +1,5 @@
-// Fetch: tells a `ReadOperation` what to read, and makes the response of its results. `FetchSessions` says which partitions a request reads,
-// and `Fetch+Followers` has what only fetches of followers need.
+// The Fetch handler: starts a `ReadOperation` and builds the response from its results. `FetchSessions` determines
+// which partitions to read, and `Fetch+Followers` has the replication logic.
 
 import Authorization
 import Basics
@@ -18,7 +18,7 @@ import WireProtocol
 /// One Fetch request in flight. Owner: the loop of its connection.
 final class FetchHandler: ReadClient {
     let call: Call
-    /// Whether the client names topics by id.
+    /// Whether the client names topics by ID.
     private let usesTopicIds: Bool
     /// The broker that fetches as a follower; nil for a consumer.
     private let follower: NodeId?
@@ -28,93 +28,121 @@ final class FetchHandler: ReadClient {
     /// The rack of a consumer; empty if it names none.
     private let rack: String
 
-    /// Handles a request for one partition, which is never decoded into lists. A consumer without a session that finds records gets them
-    /// without a handler and without an operation. Returns false, and does nothing, for any other request, and for an unknown topic.
-    static func handleSingle(_ reader: ByteReader, _ call: Call) -> Bool {
-        guard !call.context.origin.isForControllers, let request = SingleFetchRequest(reader, version: call.version) else {
+    /// Fast path for single-partition requests, which avoids decoding into arrays. If a sessionless consumer finds
+    /// records, it is served without allocating a handler or an operation. Returns false, without side effects, for
+    /// other requests and unknown topics.
+    static func handleSingle(_ reader: ByteReader, call: Call) -> Bool {
+        guard !call.context.origin.isForControllers, let request = SingleFetchRequest(reader, version: call.version)
+        else {
             return false
         }
-        let terms = request.terms
+        let parameters = request.parameters
         guard let position = request.position else {
-            FetchHandler(terms, [], call)?.start(terms)
+            FetchHandler(parameters, named: [], call: call)?.start(parameters)
             return true
         }
-        guard let topic = call.shard.context.topic(request.topicName(in: reader), request.topicId) else { return false }
-        if respondAtOnce(terms, position, topic, call) { return true }
-        let named = RequestedPartition(topicId: request.topicId, topicName: request.hasTopicName ? topic.name : "", position)
-        FetchHandler(terms, [named], call)?.start(terms)
+        guard let topic = call.shard.context.topic(request.topicName(in: reader), id: request.topicId) else {
+            return false
+        }
+        if respondImmediately(parameters, position: position, topic: topic, call: call) { return true }
+        let named = RequestedPartition(
+            topicId: request.topicId, topicName: request.hasTopicName ? topic.name : "", given: position)
+        FetchHandler(parameters, named: [named], call: call)?.start(parameters)
         return true
     }
 
-    /// Returns false if the request must wait, or has more to it: a session, a follower, a quota, a right that is not known yet.
-    private static func respondAtOnce(_ terms: FetchTerms, _ position: FetchPosition, _ topic: TopicView, _ call: Call) -> Bool {
+    /// Returns false if the request must wait or needs the general path: it involves a session, a follower, a quota or
+    /// an uncached authorization.
+    private static func respondImmediately(
+        _ parameters: FetchRequestParameters, position: FetchPosition, topic: TopicView, call: Call
+    ) -> Bool {
         let shard = call.shard
-        guard terms.sessionEpoch == FetchSessionEpoch.final, terms.sessionId == 0, terms.replicaId < 0, terms.minBytes <= 1,
-            !shard.limited.fetch, !shard.limited.request, call.access?.wasAllowedToFetch(from: topic.name) ?? true
+        guard parameters.sessionEpoch == FetchSessionEpoch.final, parameters.sessionId == 0, parameters.replicaId < 0,
+            parameters.minBytes <= 1,
+            !shard.activeQuotas.fetch, !shard.activeQuotas.request,
+            call.access?.wasAllowedToFetch(from: topic.name) ?? true
         else { return false }
         let source = PartitionReader.Source(
-            position.partition, of: topic, ReadPosition(position), mayUseFollower: call.version >= 11, rack: "", shard.context)
-        guard let read = ImmediateRead.from(source, limit: terms.limit, bytesMax: terms.bytesMax(in: shard), shard.context) else {
+            position.partition, of: topic, position: ReadPosition(position), mayUseFollower: call.version >= 11,
+            rack: "", context: shard.context)
+        guard
+            let read = ImmediateRead.from(
+                source, limit: parameters.limit, maxBytes: parameters.maxBytes(in: shard), context: shard.context)
+        else {
             return false
         }
         var response = SingleFetchResponse()
-        (response.topicName, response.topicId, response.partition) = (topic.name, topic.id, position.partition)
-        (response.highWatermark, response.lastStableOffset) = (read.highWatermark.rawValue, read.lastStable.rawValue)
-        (response.logStartOffset, response.listsAborted) = (read.logStart.rawValue, terms.limit == .lastStable)
+        response.topicName = topic.name
+        response.topicId = topic.id
+        response.partition = position.partition
+        response.highWatermark = read.highWatermark.rawValue
+        response.lastStableOffset = read.lastStable.rawValue
+        response.logStartOffset = read.logStart.rawValue
+        response.listsAborted = parameters.limit == .lastStable
         response.records = read.region
-        call.answer(response)
+        call.respond(response)
         return true
     }
 
-    static func handle(_ request: FetchRequest, _ call: Call) {
-        let terms = FetchTerms(request, version: call.version)
-        FetchHandler(terms, request.namedPartitions, forgotten: request.forgottenPartitions, rack: request.rackId, call)?.start(
-            terms)
+    static func handle(_ request: FetchRequest, call: Call) {
+        let parameters = FetchRequestParameters(request, version: call.version)
+        FetchHandler(
+            parameters, named: request.namedPartitions, forgotten: request.forgottenPartitions, rack: request.rackId,
+            call: call)?.start(
+                parameters)
     }
 
     /// Returns nil, and responds, if the request does not fit its session.
-    init?(_ terms: FetchTerms, _ named: [RequestedPartition], forgotten: [PartitionKey] = [], rack: String = "", _ call: Call) {
+    init?(
+        _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey] = [],
+        rack: String = "", call: Call
+    ) {
         do throws(FetchSessionError) {
             requested = try call.shard.sessions.partitions(
-                terms, named: named, forgotten: forgotten, version: call.version, now: call.loop.now,
-                call.shard.node.environment.random)
+                parameters, named: named, forgotten: forgotten, version: call.version, now: call.loop.now,
+                random: call.shard.node.environment.random)
         } catch {
-            call.answer(FetchResponse { $0.errorCode = error.code })
+            call.respond(FetchResponse { $0.errorCode = error.code })
             return nil
         }
         self.call = call
         usesTopicIds = call.version >= 13
-        follower = terms.replicaId < 0 ? nil : NodeId(terms.replicaId)
-        self.rack = terms.replicaId < 0 ? rack : ""
+        follower = parameters.replicaId < 0 ? nil : NodeId(parameters.replicaId)
+        self.rack = parameters.replicaId < 0 ? rack : ""
     }
 
-    func start(_ terms: FetchTerms) {
-        var bytesMax = terms.bytesMax(in: shard)
+    func start(_ parameters: FetchRequestParameters) {
+        var maxBytes = parameters.maxBytes(in: shard)
         if let follower {
             call.kind = .replication
             if call.access?.isNode() ?? true {
-                recordFollowerProgress(follower, brokerEpoch: terms.replicaEpoch)
+                recordFollowerProgress(follower, brokerEpoch: parameters.replicaEpoch)
             }
         } else {
-            bytesMax = min(bytesMax, call.fetchBytesMax)
+            maxBytes = min(maxBytes, call.maxFetchBytes)
         }
         ReadOperation.start(
-            shard.context, for: call, self, limit: terms.limit, bytesMin: Int(terms.minBytes), bytesMax: bytesMax,
-            waitMs: terms.maxWaitMs)
+            shard.context, for: call, client: self, limit: parameters.limit, minBytes: Int(parameters.minBytes),
+            maxBytes: maxBytes,
+            waitMs: parameters.maxWaitMs)
     }
 
     var shard: Shard { call.shard }
     /// The partitions to read, in order.
     var partitions: [RequestedPartition] { requested.partitions }
 
-    func topic(_ key: PartitionKey) -> TopicView? { shard.context.topic(key.topicName, key.topicId, usesIds: usesTopicIds) }
+    func topic(_ key: PartitionKey) -> TopicView? {
+        shard.context.topic(key.topicName, id: key.topicId, usesIds: usesTopicIds)
+    }
 
     func sources() -> [PartitionReader.Source] {
-        let (access, partitions) = (call.access, partitions)
-        // Consumers that know of racks may read from a follower (KIP-392).
+        let access = call.access
+        let partitions = partitions
+        // Rack-aware consumers may fetch from a follower (KIP-392).
         let mayUseFollower = follower == nil && call.version >= 11
         return partitions.indices.map { index in
-            let (key, position) = (partitions[index].key, partitions[index].position)
+            let key = partitions[index].key
+            let position = partitions[index].position
             let topic = topic(key)
             if let access, let name = usesTopicIds ? topic?.name : key.topicName,
                 !access.mayFetch(from: name, isFollower: follower != nil)
@@ -123,11 +151,14 @@ final class FetchHandler: ReadClient {
             }
             if !followerErrors.isEmpty, let error = followerErrors[key] { return .known(PartitionRead(error)) }
             let source = PartitionReader.Source(
-                key.partition, of: topic, position, mayUseFollower: mayUseFollower, rack: rack, shard.context)
-            guard let follower, let topic, case .replica(let replica, _) = source, isThrottled(follower, replica, topic) else {
+                key.partition, of: topic, position: position, mayUseFollower: mayUseFollower, rack: rack,
+                context: shard.context)
+            guard let follower, let topic, case .replica(let replica, _) = source,
+                isThrottled(follower, replica: replica, topic: topic)
+            else {
                 return source
             }
-            return .known(throttledResult(replica, position))
+            return .known(throttledResult(replica, position: position))
         }
     }
 
@@ -144,41 +175,48 @@ final class FetchHandler: ReadClient {
             throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
             if isRefused { return respondWithoutRecords(FetchResponse { $0.throttleTimeMs = throttleTimeMs }) }
         }
-        for index in results.indices { count(results[index].count, hasFailed: results[index].error != nil, results[index].replica) }
-        guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain, isNews(results[0], partitions[0].sent)
+        for index in results.indices {
+            count(results[index].count, hasFailed: results[index].error != nil, replica: results[index].replica)
+        }
+        guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain,
+            mustInclude(results[0], sent: partitions[0].sent)
         else {
-            return respond(results, throttleTimeMs)
+            return respond(results, throttleTimeMs: throttleTimeMs)
         }
         partitions[0].sent?.record(results[0])
         requested.session?.rotate()
-        call.answer(SingleFetchResponse(results[0], of: partitions[0].key, sessionId: requested.session?.id ?? 0))
+        call.respond(SingleFetchResponse(results[0], of: partitions[0].key, sessionId: requested.session?.id ?? 0))
     }
 
-    private func respond(_ results: [PartitionRead], _ throttleTimeMs: Int32) {
+    private func respond(_ results: [PartitionRead], throttleTimeMs: Int32) {
         var response = FetchResponse()
-        (response.throttleTimeMs, response.sessionId) = (throttleTimeMs, requested.session?.id ?? 0)
+        response.throttleTimeMs = throttleTimeMs
+        response.sessionId = requested.session?.id ?? 0
         let partitions = partitions
         for index in results.indices {
-            let (key, sent) = (partitions[index].key, partitions[index].sent)
-            if isNews(results[index], sent) { add(data(results[index], of: key.partition), of: key, to: &response) }
+            let key = partitions[index].key
+            let sent = partitions[index].sent
+            if mustInclude(results[index], sent: sent) {
+                add(data(results[index], of: key.partition), of: key, to: &response)
+            }
             sent?.record(results[index])
         }
         requested.session?.rotate()
         if results.indices.contains(where: { results[$0].leader != nil }) { addLeaderEndpoints(&response) }
-        call.answer(response)
+        call.respond(response)
     }
 
-    /// Responds to a client that has exceeded its quota. If the request has opened a session, the session is closed again: the
-    /// response names none, so that the next request opens another one.
+    /// Responds to a client that has exceeded its quota. If the request has opened a session, the session is closed
+    /// again: the response names none, so that the next request opens another one.
     private func respondWithoutRecords(_ throttled: FetchResponse) {
         var response = throttled
         if let session = requested.session {
             if requested.isFull { shard.sessions.close(session.id) } else { response.sessionId = session.id }
         }
-        call.answer(response)
+        call.respond(response)
     }
 
-    private func count(_ bytes: Int, hasFailed: Bool, _ replica: Partition?) {
+    private func count(_ bytes: Int, hasFailed: Bool, replica: Partition?) {
         if follower == nil {
             replica?.traffic.fetched(bytes, hasFailed: hasFailed)
         } else {
@@ -186,8 +224,8 @@ final class FetchHandler: ReadClient {
         }
     }
 
-    /// Whether the response must name the partition.
-    private func isNews(_ result: PartitionRead, _ sent: SentPartition?) -> Bool {
+    /// Whether the response must include the partition. Incremental fetches omit unchanged ones.
+    private func mustInclude(_ result: PartitionRead, sent: SentPartition?) -> Bool {
         guard let sent else { return true }
         return requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || sent.hadError
             || sent.highWatermark != result.highWatermark.rawValue || sent.startOffset != result.logStart.rawValue
@@ -195,24 +233,30 @@ final class FetchHandler: ReadClient {
 
     private func data(_ result: PartitionRead, of partition: Int32) -> FetchResponse.PartitionData {
         var data = FetchResponse.PartitionData()
-        (data.partitionIndex, data.highWatermark) = (partition, result.highWatermark.rawValue)
-        (data.lastStableOffset, data.logStartOffset) = (result.lastStable.rawValue, result.logStart.rawValue)
+        data.partitionIndex = partition
+        data.highWatermark = result.highWatermark.rawValue
+        data.lastStableOffset = result.lastStable.rawValue
+        data.logStartOffset = result.logStart.rawValue
         data.records = result.region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
         data.abortedTransactions = result.aborted?.map { aborted in
             FetchResponse.AbortedTransaction {
-                ($0.producerId, $0.firstOffset) = (aborted.producerId, aborted.firstOffset.rawValue)
+                $0.producerId = aborted.producerId
+                $0.firstOffset = aborted.firstOffset.rawValue
             }
         }
         if let (epoch, end) = result.divergence {
-            (data.divergingEpoch.epoch, data.divergingEpoch.endOffset) = (epoch.rawValue, end.rawValue)
+            data.divergingEpoch.epoch = epoch.rawValue
+            data.divergingEpoch.endOffset = end.rawValue
         }
         if let (id, epoch) = result.leader {
-            (data.currentLeader.leaderId, data.currentLeader.leaderEpoch) = (id.rawValue, epoch.rawValue)
+            data.currentLeader.leaderId = id.rawValue
+            data.currentLeader.leaderEpoch = epoch.rawValue
         }
-        if let nearer = result.nearerReplica { data.preferredReadReplica = nearer.rawValue }
+        if let nearer = result.preferredReadReplica { data.preferredReadReplica = nearer.rawValue }
         guard let error = result.error else { return data }
-        // Clients of old versions treat errors that they do not know as final, but ask for metadata after this one.
-        data.errorCode = error == .storage && call.version <= 5 ? .notLeaderOrFollower : error.code(usesTopicIds: usesTopicIds)
+        // Old clients treat unknown error codes as fatal, but refresh their metadata on NOT_LEADER_OR_FOLLOWER.
+        data.errorCode =
+            error == .storage && call.version <= 5 ? .notLeaderOrFollower : error.code(usesTopicIds: usesTopicIds)
         // As in Kafka's responses, the list is empty for unknown topics and partitions, and null for other errors.
         if error == .unknownTopic || error == .unknownPartition { data.abortedTransactions = [] }
         return data
@@ -248,24 +292,32 @@ final class FetchHandler: ReadClient {
     }
 }
 
-extension FetchTerms {
+extension FetchRequestParameters {
     var limit: PartitionReader.Limit { replicaId >= 0 ? .logEnd : isolationLevel == 1 ? .lastStable : .highWatermark }
 
-    func bytesMax(in shard: Shard) -> Int { min(Int(max(0, maxBytes)), shard.limits.fetchBytesMax) }
+    func maxBytes(in shard: Shard) -> Int { min(Int(max(0, maxBytes)), shard.limits.maxFetchBytes) }
 }
 
 extension SentPartition {
     fileprivate func record(_ result: PartitionRead) {
-        (highWatermark, startOffset) = (result.highWatermark.rawValue, result.logStart.rawValue)
-        (hadError, hadRecords) = (result.error != nil, result.count > 0)
+        highWatermark = result.highWatermark.rawValue
+        startOffset = result.logStart.rawValue
+        hadError = result.error != nil
+        hadRecords = result.count > 0
     }
 }
 
 extension SingleFetchResponse {
     fileprivate init(_ result: PartitionRead, of key: PartitionKey, sessionId: Int32) {
         self.init()
-        (self.sessionId, topicName, topicId, partition) = (sessionId, key.topicName, key.topicId, key.partition)
-        (highWatermark, lastStableOffset) = (result.highWatermark.rawValue, result.lastStable.rawValue)
-        (logStartOffset, listsAborted, records) = (result.logStart.rawValue, result.aborted != nil, result.region)
+        self.sessionId = sessionId
+        topicName = key.topicName
+        topicId = key.topicId
+        partition = key.partition
+        highWatermark = result.highWatermark.rawValue
+        lastStableOffset = result.lastStable.rawValue
+        logStartOffset = result.logStart.rawValue
+        listsAborted = result.aborted != nil
+        records = result.region
     }
 }

@@ -1,9 +1,10 @@
-// Incremental fetch sessions (KIP-227): a client names its partitions once and later only the changes, and gets only partitions
-// with news.
+// Incremental fetch sessions (KIP-227): a client lists its partitions once and afterward sends only changes. Responses
+// omit unchanged partitions.
 //
-// A session belongs to the loop whose connection opened it. A client that reconnects to another loop gets
-// FETCH_SESSION_ID_NOT_FOUND and opens a new one. When the table is full, a new session replaces the one that was unused for
-// longest, if that took longer than `evictionAge`; a follower's also replaces a consumer's. Else the client gets no session.
+// A session belongs to the event loop of the connection that opened it. A client that reconnects to another loop gets
+// FETCH_SESSION_ID_NOT_FOUND and opens a new session. When the cache is full, the least recently used session is
+// evicted if it has been idle for longer than `evictionAge`; a follower may also evict a consumer. Otherwise the client
+// gets no session.
 
 import Basics
 import Environment
@@ -11,14 +12,14 @@ import Operations
 import Replicas
 import WireProtocol
 
-/// A partition as a request names it: its topic has a name or an id, not both.
+/// A partition as a request names it: its topic has a name or an ID, not both.
 struct PartitionKey: Hashable {
     var topicId: Uuid
     var topicName: String
     var partition: Int32
 }
 
-/// What a client wants of one partition.
+/// The fetch parameters of one partition.
 struct RequestedPartition {
     let key: PartitionKey
     var position: ReadPosition
@@ -27,13 +28,14 @@ struct RequestedPartition {
     /// Nil outside of a session.
     var sent: SentPartition?
 
-    init(topicId: Uuid, topicName: String, _ given: FetchPosition) {
+    init(topicId: Uuid, topicName: String, given: FetchPosition) {
         key = PartitionKey(topicId: topicId, topicName: topicName, partition: given.partition)
-        (position, logStartOffset) = (ReadPosition(given), given.logStartOffset)
+        position = ReadPosition(given)
+        logStartOffset = given.logStartOffset
     }
 }
 
-/// What the last response in a session said about a partition.
+/// The partition state in a session's last response.
 final class SentPartition {
     /// -2 before the first response.
     var highWatermark: Int64 = -2
@@ -45,14 +47,14 @@ final class SentPartition {
 final class FetchSession {
     let id: Int32
     let isFollower: Bool
-    /// Whether the client names topics by id.
+    /// Whether the client names topics by ID.
     let usesTopicIds: Bool
     /// The epoch that the next request must have.
     var epoch: Int32 = 1
     var lastUsed: Instant
     /// In the order in which they are read.
     private(set) var partitions: [RequestedPartition] = []
-    /// Where `partitions` has each.
+    /// Each key's index in `partitions`.
     private var indexes: [PartitionKey: Int] = [:]
 
     init(id: Int32, isFollower: Bool, usesTopicIds: Bool, now: Instant) {
@@ -62,11 +64,12 @@ final class FetchSession {
         lastUsed = now
     }
 
-    /// Adds the partition, or takes its new position.
+    /// Adds the partition or updates its fetch position.
     @discardableResult
     func set(_ requested: RequestedPartition) -> SentPartition? {
-        // A hash costs more than all the rest.
-        guard let index = partitions.count == 1 && partitions[0].key == requested.key ? 0 : indexes[requested.key] else {
+        // Skip the dictionary for single-partition sessions, where hashing would dominate the cost.
+        guard let index = partitions.count == 1 && partitions[0].key == requested.key ? 0 : indexes[requested.key]
+        else {
             indexes[requested.key] = partitions.count
             partitions.append(requested)
             partitions[partitions.count - 1].sent = SentPartition()
@@ -86,7 +89,10 @@ final class FetchSession {
     func rotate() {
         func hadRecords(_ index: Int) -> Bool { partitions[index].sent?.hadRecords ?? false }
         guard partitions.indices.drop(while: { !hadRecords($0) }).contains(where: { !hadRecords($0) }) else { return }
-        reorder((partitions.indices.filter { !hadRecords($0) } + partitions.indices.filter(hadRecords)).map { partitions[$0] })
+        reorder(
+            (partitions.indices.filter { !hadRecords($0) } + partitions.indices.filter(hadRecords)).map {
+                partitions[$0]
+            })
     }
 
     private func reorder(_ ordered: [RequestedPartition]) {
@@ -100,7 +106,7 @@ struct RequestedPartitions {
     var partitions: [RequestedPartition]
     /// Nil if the client has no session.
     var session: FetchSession?
-    /// The response names all partitions, also those without news.
+    /// Whether the response includes unchanged partitions too.
     var isFull: Bool
 }
 
@@ -119,21 +125,25 @@ struct FetchSessions {
 
     /// Returns the partitions that a request reads; opens, continues or closes its session.
     mutating func partitions(
-        _ terms: FetchTerms, named: [RequestedPartition], forgotten: [PartitionKey], version: Int16, now: Instant,
-        _ random: any RandomSource
+        _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey], version: Int16,
+        now: Instant,
+        random: any RandomSource
     ) throws(FetchSessionError) -> RequestedPartitions {
         let usesTopicIds = version >= 13
-        let epoch = terms.sessionEpoch
+        let epoch = parameters.sessionEpoch
         if epoch == FetchSessionEpoch.initial || epoch == FetchSessionEpoch.final {
-            if terms.sessionId != 0 { sessions[terms.sessionId] = nil }
+            if parameters.sessionId != 0 { sessions[parameters.sessionId] = nil }
             guard epoch == FetchSessionEpoch.initial, version >= 7,
-                let session = open(isFollower: terms.replicaId >= 0, usesTopicIds: usesTopicIds, now: now, random)
+                let session = open(
+                    isFollower: parameters.replicaId >= 0, usesTopicIds: usesTopicIds, now: now, random: random)
             else { return RequestedPartitions(partitions: named, session: nil, isFull: true) }
             var named = named
             for index in named.indices { named[index].sent = session.set(named[index]) }
             return RequestedPartitions(partitions: named, session: session, isFull: true)
         }
-        guard let session = sessions[terms.sessionId] else { throw FetchSessionError(code: .fetchSessionIdNotFound) }
+        guard let session = sessions[parameters.sessionId] else {
+            throw FetchSessionError(code: .fetchSessionIdNotFound)
+        }
         guard session.epoch == epoch else { throw FetchSessionError(code: .invalidFetchSessionEpoch) }
         guard session.usesTopicIds == usesTopicIds else { throw FetchSessionError(code: .fetchSessionTopicIdError) }
         session.epoch = FetchSessionEpoch.next(epoch)
@@ -145,9 +155,9 @@ struct FetchSessions {
 
     mutating func close(_ id: Int32) { sessions[id] = nil }
 
-    /// Returns a new session; nil if there is no room.
+    /// Returns a new session, or nil if the cache is full.
     private mutating func open(
-        isFollower: Bool, usesTopicIds: Bool, now: Instant, _ random: any RandomSource
+        isFollower: Bool, usesTopicIds: Bool, now: Instant, random: any RandomSource
     ) -> FetchSession? {
         guard max > 0 else { return nil }
         if sessions.count >= max {
@@ -170,8 +180,10 @@ struct FetchSessions {
 extension ReadPosition {
     init(_ given: FetchPosition) {
         self.init()
-        (offset, bytesMax) = (Offset(given.fetchOffset), Int(max(0, given.partitionMaxBytes)))
-        (leaderEpoch, lastEpoch) = (LeaderEpoch(given.currentLeaderEpoch), LeaderEpoch(given.lastFetchedEpoch))
+        offset = Offset(given.fetchOffset)
+        maxBytes = Int(max(0, given.partitionMaxBytes))
+        leaderEpoch = LeaderEpoch(given.currentLeaderEpoch)
+        lastEpoch = LeaderEpoch(given.lastFetchedEpoch)
         highWatermark = Offset(given.highWatermark)
     }
 }
@@ -182,7 +194,9 @@ extension FetchRequest {
         for topic in topics {
             let partitions = topic.partitions.span
             for index in partitions.indices {
-                named.append(RequestedPartition(topicId: topic.topicId, topicName: topic.topic, FetchPosition(partitions[index])))
+                named.append(
+                    RequestedPartition(
+                        topicId: topic.topicId, topicName: topic.topic, given: FetchPosition(partitions[index])))
             }
         }
         return named

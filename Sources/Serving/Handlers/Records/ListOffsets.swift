@@ -1,4 +1,5 @@
-// ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. `OffsetSearch` finds them.
+// ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. `OffsetSearch`
+// finds them.
 
 import Authorization
 import Basics
@@ -10,27 +11,29 @@ import WireProtocol
 
 enum ListOffsetsHandler {
     private typealias Requested = ListOffsetsRequest.ListOffsetsPartition
-    private typealias Responded = ListOffsetsResponse.ListOffsetsPartitionResponse
+    private typealias PartitionResponse = ListOffsetsResponse.ListOffsetsPartitionResponse
 
-    /// Replica id of clients that accept the log of any replica, not only of the leader.
+    /// Replica ID of clients that accept the log of any replica, not only of the leader.
     private static let anyReplica: Int32 = -2
 
     private static let timeoutKey = "remote.list.offsets.request.timeout.ms"
 
-    static func handle(_ request: ListOffsetsRequest, _ call: Call) {
-        let (context, ofAnyReplica) = (call.shard.context, request.replicaId == anyReplica)
+    static func handle(_ request: ListOffsetsRequest, call: Call) {
+        let context = call.shard.context
+        let ofAnyReplica = request.replicaId == anyReplica
         let isReplica = request.replicaId >= 0 || ofAnyReplica
-        var search = OffsetSearch(limit: isReplica ? .logEnd : request.isolationLevel == 1 ? .lastStable : .highWatermark, context)
+        var search = OffsetSearch(
+            limit: isReplica ? .logEnd : request.isolationLevel == 1 ? .lastStable : .highWatermark, context: context)
         let repeated = repeatedPartitions(request)
         for topic in request.topics {
             let view = context.view.topic(topic.name)
             for partition in topic.partitions {
                 let isRepeated = repeated.contains(TopicPartition(topic.name, partition.partitionIndex))
-                var target = isRepeated ? nil : target(partition.timestamp, ofAnyReplica ? .max : call.version)
+                var target = isRepeated ? nil : target(partition.timestamp, version: ofAnyReplica ? .max : call.version)
                 if case .beginning = target, !(call.access?.isNode() ?? true) { target = nil }
                 let epoch = ofAnyReplica ? nil : LeaderEpoch(partition.currentLeaderEpoch)
-                // What cannot be searched has the errors of the partition first.
-                search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context)
+                // Add invalid targets too, so that partition errors take precedence over UNSUPPORTED_VERSION.
+                search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context: context)
             }
         }
         let timeout = request.timeoutMs > 0 ? Int(request.timeoutMs) : context.replicas.dynamicInt(timeoutKey)
@@ -40,7 +43,8 @@ enum ListOffsetsHandler {
                 ListOffsetsResponse.ListOffsetsTopicResponse {
                     $0.name = topic.name
                     $0.partitions = topic.partitions.map { partition in
-                        var responded = responded(partition, results.removeFirst(), ofAnyReplica ? nil : call.version)
+                        var responded = responded(
+                            partition, result: results.removeFirst(), version: ofAnyReplica ? nil : call.version)
                         if repeated.contains(TopicPartition(topic.name, partition.partitionIndex)) {
                             responded.errorCode = .invalidRequest
                         }
@@ -48,17 +52,17 @@ enum ListOffsetsHandler {
                     }
                 }
             }
-            call.answer(ListOffsetsResponse { $0.topics = topics })
+            call.respond(ListOffsetsResponse { $0.topics = topics })
         }
     }
 
-    /// What a timestamp stands for; nil for a special value that `version` does not have.
-    private static func target(_ timestamp: Int64, _ version: Int16) -> OffsetSearch.Target? {
+    /// Maps a request timestamp to a search target; nil for a special value that `version` does not support.
+    private static func target(_ timestamp: Int64, version: Int16) -> OffsetSearch.Target? {
         switch (timestamp, version) {
         case (0..., _): .time(Timestamp(milliseconds: timestamp))
         case (-1, _): .end
         case (-2, _): .start
-        case (-3, 7...): .greatestTime
+        case (-3, 7...): .maxTimestamp
         case (-4, 8...): .localStart
         case (-5, 9...): .lastUploaded
         case (-6, 11...): .firstPending
@@ -69,18 +73,22 @@ enum ListOffsetsHandler {
         }
     }
 
-    /// `version` is nil for a client that may ask for anything.
+    /// `version` is nil for a client that is exempt from version checks.
     private static func responded(
-        _ requested: Requested, _ result: Result<OffsetSearch.Found, PartitionError>, _ version: Int16?
-    ) -> Responded {
-        Responded {
+        _ requested: Requested, result: Result<OffsetSearch.Found, PartitionError>, version: Int16?
+    ) -> PartitionResponse {
+        PartitionResponse {
             $0.partitionIndex = requested.partitionIndex
             switch result {
             case .failure(.highWatermarkUnknown) where version ?? .max < 5: $0.errorCode = .leaderNotAvailable
             case .failure(let error): $0.errorCode = error.code
             case .success(let found):
-                if let version, target(requested.timestamp, version) == nil { $0.errorCode = .unsupportedVersion }
-                ($0.timestamp, $0.offset, $0.leaderEpoch) = (found.time.milliseconds, found.offset.rawValue, found.epoch.rawValue)
+                if let version, target(requested.timestamp, version: version) == nil {
+                    $0.errorCode = .unsupportedVersion
+                }
+                $0.timestamp = found.time.milliseconds
+                $0.offset = found.offset.rawValue
+                $0.leaderEpoch = found.epoch.rawValue
                 $0.beginning = found.beginning
             }
         }

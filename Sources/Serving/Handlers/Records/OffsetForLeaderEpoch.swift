@@ -1,5 +1,5 @@
-// OffsetForLeaderEpoch (KIP-320): the end offset of an epoch in the leader's log. A consumer learns by it whether the log was
-// truncated below its position.
+// OffsetForLeaderEpoch (KIP-320): the end offset of an epoch in the leader's log. A consumer learns by it whether the
+// log was truncated below its position.
 
 import Basics
 import Log
@@ -9,21 +9,21 @@ import Replication
 import WireProtocol
 
 enum OffsetForLeaderEpochHandler {
-    static func handle(_ request: OffsetForLeaderEpochRequest, _ call: Call) {
-        call.answer(
+    static func handle(_ request: OffsetForLeaderEpochRequest, call: Call) {
+        call.respond(
             OffsetForLeaderEpochResponse {
                 $0.topics = request.topics.map { topic in
                     let view = call.shard.view.topic(topic.topic)
                     return OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult {
                         $0.topic = topic.topic
-                        $0.partitions = topic.partitions.map { endOffset($0, of: view, call.shard) }
+                        $0.partitions = topic.partitions.map { endOffset($0, of: view, shard: call.shard) }
                     }
                 }
             })
     }
 
     private static func endOffset(
-        _ requested: OffsetForLeaderEpochRequest.OffsetForLeaderPartition, of topic: TopicView?, _ shard: Shard
+        _ requested: OffsetForLeaderEpochRequest.OffsetForLeaderPartition, of topic: TopicView?, shard: Shard
     ) -> OffsetForLeaderEpochResponse.EpochEndOffset {
         var result = OffsetForLeaderEpochResponse.EpochEndOffset { $0.partition = requested.partition }
         do throws(PartitionError) {
@@ -41,8 +41,8 @@ enum OffsetForLeaderEpochHandler {
 }
 
 extension PartitionLog {
-    /// Returns the end offset of `epoch`, or of the latest epoch before it that has records. An epoch above the latest one of
-    /// this log has none.
+    /// Returns the end offset of `epoch`, or of the latest epoch before it that has records. An epoch above the latest
+    /// one of this log has none.
     fileprivate func end(of epoch: LeaderEpoch) -> (epoch: LeaderEpoch, end: Offset)? {
         let epochs = epochs
         guard let latest = epochs.latest, epoch <= latest, epoch.rawValue >= 0 else { return nil }

@@ -1,4 +1,5 @@
-// Produce: gives the record batches of a request to a `SingleAppend` or an `AppendOperation`, and makes the response of the results.
+// The Produce handler: passes a request's batches to a `SingleAppend` or an `AppendOperation`, and builds the response
+// from the results.
 
 import Authorization
 import Basics
@@ -13,7 +14,7 @@ import Replicas
 import Replication
 import WireProtocol
 
-/// Why Kafka's protocol refuses a batch that the log could take.
+/// A Kafka protocol error for a batch, including rejections made before the batch reaches the log.
 struct ProduceError: Error {
     var code: ErrorCode
     var message: String?
@@ -22,58 +23,69 @@ struct ProduceError: Error {
 enum ProduceHandler {
     /// The first version that allows zstd (KIP-110).
     private static let firstVersionWithZstd: Int16 = 7
-    /// The first version that names topics by id.
+    /// The first version that names topics by ID.
     private static let firstVersionWithTopicIds: Int16 = 13
 
-    /// Handles a request for one partition, as most are. Returns false, and does nothing, for any other request, for an unknown topic, and
-    /// until the general way has found that the client may write to the topic.
-    static func handleSingle(_ reader: ByteReader, _ call: Call) -> Bool {
+    /// Fast path for single-partition requests. Returns false, without side effects, for other requests, for unknown
+    /// topics, and until the general path has authorized the client for the topic.
+    static func handleSingle(_ reader: ByteReader, call: Call) -> Bool {
         let context = call.shard.context
         guard let request = SingleProduceRequest(reader, version: call.version), (-1...1).contains(request.acks),
-            let topic = context.topic(request.topicName, request.topicId),
+            let topic = context.topic(request.topicName, id: request.topicId),
             call.access?.wasAllowedToProduce(to: topic.name) ?? true
         else { return false }
-        let (index, allowsZstd) = (request.partition, call.version >= firstVersionWithZstd)
-        var budget = ProduceBatchValidator.briefBytesMax
-        let checked = CheckedBatch(request.records, for: index, of: topic, allowsZstd: allowsZstd, budget: &budget, context)
+        let index = request.partition
+        let allowsZstd = call.version >= firstVersionWithZstd
+        var budget = ProduceBatchValidator.maxInlineBytes
+        let checked = CheckedBatch(
+            request.records, for: index, of: topic, allowsZstd: allowsZstd, budget: &budget, context: context)
         if case .valid(let batch, let replica) = checked,
             SingleAppend.start(
-                batch, to: replica, of: topic, acks: request.acks, timeoutMs: request.timeoutMs, for: call, on: context.loop)
+                batch, to: replica, of: topic, acks: request.acks, timeoutMs: request.timeoutMs, for: call,
+                on: context.loop)
         {
             return true
         }
         AppendOperation(
             context, for: call, count: 1, acks: request.acks, timeoutMs: request.timeoutMs, allowsZstd: allowsZstd,
-            checkTransaction: TransactionQuestions.refuseAll
-        ) { respond([named(topic, call)], $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call) }
+            checkTransaction: TransactionVerifier.refuseAll
+        ) {
+            respond(
+                [named(topic, call: call)], parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call: call)
+        }
         .append(checked, to: index, of: topic)
         return true
     }
 
-    /// The data is not kept: the request may wait long for the followers.
-    static func handle(_ request: ProduceRequest, _ call: Call) {
-        let (context, data) = (call.shard.context, mergeRepeated(request.topicData))
+    /// Does not retain the request data, because the wait for followers may be long.
+    static func handle(_ request: ProduceRequest, call: Call) {
+        let context = call.shard.context
+        let data = mergeRepeated(request.topicData)
         // Spans, since an iterator copies each element.
         let topics = data.span
-        var (named, count) = ([NamedTopic](), 0)
+        var named: [NamedTopic] = []
+        var count = 0
         for index in topics.indices {
             named.append((topics[index].name, topics[index].topicId, topics[index].partitionData.count))
             count += topics[index].partitionData.count
         }
-        guard count > 0 else { return respond(named, [], acks: request.acks, throttleTime: .zero, call) }
-        let questions = request.transactionalId.map { TransactionQuestions($0, call) }
+        guard count > 0 else { return respond(named, parts: [], acks: request.acks, throttleTime: .zero, call: call) }
+        let verifier = request.transactionalId.map { TransactionVerifier($0, call: call) }
         let operation = AppendOperation(
             context, for: call, count: count, acks: request.acks, timeoutMs: request.timeoutMs,
-            allowsZstd: call.version >= firstVersionWithZstd, checkTransaction: questions?.check ?? TransactionQuestions.refuseAll
-        ) { [named] in respond(named, $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call) }
+            allowsZstd: call.version >= firstVersionWithZstd,
+            checkTransaction: verifier?.check ?? TransactionVerifier.refuseAll
+        ) { [named] in respond(named, parts: $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call: call) }
         for topic in topics.indices {
-            let view = context.topic(topics[topic].name, topics[topic].topicId, usesIds: call.version >= firstVersionWithTopicIds)
+            let view = context.topic(
+                topics[topic].name, id: topics[topic].topicId, usesIds: call.version >= firstVersionWithTopicIds)
             let partitions = topics[topic].partitionData.span
             for index in partitions.indices {
                 if (-1...1).contains(request.acks) {
                     operation.append(partitions[index].records.slice, to: partitions[index].index, of: view)
                 } else {
-                    operation.refuse(partitions[index].index, of: view, ProduceError(code: .invalidRequiredAcks))
+                    operation.refuse(
+                        partitions[index].index, of: view, reason: ProduceError(code: .invalidRequiredAcks))
                 }
             }
         }
@@ -105,82 +117,95 @@ enum ProduceHandler {
     private typealias NamedTopic = (name: String, id: Uuid, count: Int)
 
     /// `topic` with one partition.
-    private static func named(_ topic: TopicView, _ call: Call) -> NamedTopic {
+    private static func named(_ topic: TopicView, call: Call) -> NamedTopic {
         call.version >= firstVersionWithTopicIds ? ("", topic.id, 1) : (topic.name, .zero, 1)
     }
 
-    /// The short form of the response has no place for an error or a throttle time.
-    static func respond(to append: SingleAppend, _ outcome: AppendOutcome, _ call: Call) {
+    /// Uses the compact response unless there is an error or a possible throttle time, which it cannot encode.
+    static func respond(to append: SingleAppend, outcome: AppendOutcome, call: Call) {
         let topic = append.topic
         guard case .stored(let base, let time, let start) = outcome, append.acks != 0, append.throttleTime == .zero,
-            !call.shard.limited.produce, !call.shard.limited.request
+            !call.shard.activeQuotas.produce, !call.shard.activeQuotas.request
         else {
             let part = AppendOperation.Part(topic: topic, partition: append.partition, result: outcome)
-            return respond([named(topic, call)], [part], acks: append.acks, throttleTime: append.throttleTime, call)
+            return respond(
+                [named(topic, call: call)], parts: [part], acks: append.acks, throttleTime: append.throttleTime,
+                call: call)
         }
         var response = SingleProduceResponse()
-        (response.topicName, response.topicId, response.partition) = (topic.name, topic.id, append.partition)
-        (response.baseOffset, response.logAppendTimeMs, response.logStartOffset) = (
-            base.rawValue, time.milliseconds, start.rawValue
-        )
-        call.answer(response)
+        response.topicName = topic.name
+        response.topicId = topic.id
+        response.partition = append.partition
+        response.baseOffset = base.rawValue
+        response.logAppendTimeMs = time.milliseconds
+        response.logStartOffset = start.rawValue
+        call.respond(response)
     }
 
     private static func respond(
-        _ topics: [NamedTopic], _ parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, _ call: Call
+        _ topics: [NamedTopic], parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, call: Call
     ) {
         let throttleTime = max(throttleTime, call.recordProduce())
         for index in parts.indices {
             guard case .failed(.notDelayed(wasFirst: true)) = parts[index].result else { continue }
             return call.fail("the first batch of a producer has delayed records, and their topic has not taken them")
         }
-        guard acks != 0 else { return finishWithoutResponse(parts, throttleTime, call) }
+        guard acks != 0 else { return finishWithoutResponse(parts, throttleTime: throttleTime, call: call) }
         var response = ProduceResponse()
         response.throttleTimeMs = Int32(clamping: throttleTime.wholeMilliseconds)
         response.responses.reserveCapacity(topics.count)
-        var (next, leaders) = (0, [Int32]())
+        var next = 0
+        var leaders: [Int32] = []
         for topic in topics {
             var responded = ProduceResponse.TopicProduceResponse()
-            (responded.name, responded.topicId) = (topic.name, topic.id)
-            responded.partitionResponses = (next..<next + topic.count).map { partitionResponse(parts[$0], &leaders, call) }
+            responded.name = topic.name
+            responded.topicId = topic.id
+            responded.partitionResponses = (next..<next + topic.count).map {
+                partitionResponse(parts[$0], leaders: &leaders, call: call)
+            }
             response.responses.append(responded)
             next += topic.count
         }
         if !leaders.isEmpty { response.nodeEndpoints = call.endpoints(of: leaders) }
-        call.answer(response)
+        call.respond(response)
     }
 
-    /// Without a response, only the end of the connection can show an error to the client, and nothing else counts it.
-    private static func finishWithoutResponse(_ parts: [AppendOperation.Part], _ throttleTime: Duration, _ call: Call) {
+    /// Completes an acks=0 request. Closing the connection is the only way to signal an error. Error metrics are
+    /// updated here because no response is encoded.
+    private static func finishWithoutResponse(_ parts: [AppendOperation.Part], throttleTime: Duration, call: Call) {
         var hasError = false
         for part in parts {
             guard case .failed(let failure) = part.result else { continue }
-            call.shard.counters.count(error(failure, call).code, of: .produce)
+            call.shard.counters.count(error(failure, call: call).code, of: .produce)
             hasError = true
         }
         guard !hasError else { return call.fail("a produce with acks=0 failed") }
-        call.answerNothing()
+        call.completeWithoutResponse()
         call.mute(for: throttleTime)
     }
 
     /// Adds the leader to `leaders` if the response names it (KIP-951).
     private static func partitionResponse(
-        _ part: AppendOperation.Part, _ leaders: inout [Int32], _ call: Call
+        _ part: AppendOperation.Part, leaders: inout [Int32], call: Call
     ) -> ProduceResponse.PartitionProduceResponse {
         var response = ProduceResponse.PartitionProduceResponse()
         response.index = part.partition
         switch part.result ?? .failed(.timedOut) {
         case .stored(let base, let time, let start):
-            (response.baseOffset, response.logAppendTimeMs) = (base.rawValue, time.milliseconds)
+            response.baseOffset = base.rawValue
+            response.logAppendTimeMs = time.milliseconds
             response.logStartOffset = start.rawValue
         case .failed(let failure):
-            let error = error(failure, call)
-            (response.errorCode, response.errorMessage, response.baseOffset) = (error.code, error.message, -1)
+            let error = error(failure, call: call)
+            response.errorCode = error.code
+            response.errorMessage = error.message
+            response.baseOffset = -1
             if case .batch(let error, let start) = failure {
                 response.logStartOffset = start.rawValue
                 response.recordErrors = error.faults.map { fault in
                     ProduceResponse.BatchIndexAndErrorMessage {
-                        ($0.batchIndex, $0.batchIndexErrorMessage) = (fault.index, fault.message)
+                        $0.batchIndex = fault.index
+                        $0.batchIndexErrorMessage = fault.message
                     }
                 }
             }
@@ -189,17 +214,17 @@ enum ProduceHandler {
                 let known = part.topic.flatMap({ image.topics[$0.id]?.partitions[part.partition] }),
                 image.brokers[known.leader]?.endpoint(call.context.listener) != nil
             else { break }
-            (response.currentLeader.leaderId, response.currentLeader.leaderEpoch) = (
-                known.leader.rawValue, known.leaderEpoch.rawValue
-            )
+            response.currentLeader.leaderId = known.leader.rawValue
+            response.currentLeader.leaderEpoch = known.leaderEpoch.rawValue
             leaders.append(known.leader.rawValue)
         }
         return response
     }
 
-    private static func error(_ failure: AppendFailure, _ call: Call) -> ProduceError {
+    private static func error(_ failure: AppendFailure, call: Call) -> ProduceError {
         switch failure {
-        case .partition(let error): ProduceError(code: error.code(usesTopicIds: call.version >= firstVersionWithTopicIds))
+        case .partition(let error):
+            ProduceError(code: error.code(usesTopicIds: call.version >= firstVersionWithTopicIds))
         case .batch(let error, _): ProduceError(code: error.kind.code, message: error.message)
         case .log(.storage(.file(let error))) where error.kind == .noSpace:
             ProduceError(code: .kafkaStorageError, message: "The disk of the broker is full.")

@@ -1,4 +1,5 @@
-// ShareFetch and ShareAcknowledge: hand the request of a member to `LocalShareGroups`, and make the response of its outcome.
+// ShareFetch and ShareAcknowledge: pass a member's request to `LocalShareGroups` and build the response from the
+// outcome.
 
 import Authorization
 import Basics
@@ -8,38 +9,49 @@ import Shares
 import WireProtocol
 
 enum ShareFetchHandler {
-    static func handle(_ request: ShareFetchRequest, _ call: Call) {
-        func refuse(_ code: ErrorCode) { call.answer(ShareFetchResponse { $0.errorCode = code }) }
-        guard call.shard.shares.isServed else { return refuse(.unsupportedVersion) }
-        guard let client = ShareClient(request.groupId, request.memberId, call), !request.isContradictory else {
+    static func handle(_ request: ShareFetchRequest, call: Call) {
+        func refuse(_ code: ErrorCode) { call.respond(ShareFetchResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call),
+            !request.isInvalidRenewal
+        else {
             return refuse(.invalidRequest)
         }
         let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
-        let demand = request.demand(bytesMax: call.shard.limits.fetchBytesMax)
-        client.submit(call) { call.shard.shares.fetch(step, demand) { respond($0, call) } }
+        let demand = request.demand(byteLimit: call.shard.limits.maxFetchBytes)
+        client.submit(call) { call.shard.shares.fetch(step, demand: demand) { respond($0, call: call) } }
     }
 
-    private static func respond(_ outcome: ShareOutcome, _ call: Call) {
+    private static func respond(_ outcome: ShareOutcome, call: Call) {
         var response = ShareFetchResponse()
-        (response.errorCode, response.acquisitionLockTimeoutMs) = (outcome.code, outcome.lockMilliseconds)
+        response.errorCode = outcome.code
+        response.acquisitionLockTimeoutMs = outcome.lockMilliseconds
         let topics = outcome.parts.map { part in
-            ShareFetchResponse.ShareFetchableTopicResponse { ($0.topicId, $0.partitions) = (part.key.topicId, [data(part)]) }
+            ShareFetchResponse.ShareFetchableTopicResponse {
+                $0.topicId = part.key.topicId
+                $0.partitions = [data(part)]
+            }
         }
         response.responses.append(topics, by: \.topicId) { $0.partitions += $1.partitions }
         response.nodeEndpoints = call.endpoints(of: outcome.parts.compactMap { $0.leader?.id.rawValue })
-        let delay = call.recordDelivery(outcome.parts.lazy.flatMap(\.pieces).reduce(0) { $0 + $1.count })
+        let delay = call.recordDelivery(outcome.parts.lazy.flatMap(\.chunks).reduce(0) { $0 + $1.count })
         response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
-        call.answer(response)
+        call.respond(response)
     }
 
     private static func data(_ part: ShareOutcome.Part) -> ShareFetchResponse.PartitionData {
         ShareFetchResponse.PartitionData {
-            ($0.partitionIndex, $0.errorCode, $0.currentLeader) = (part.key.partition, part.code, part.currentLeader())
-            ($0.acknowledgeErrorCode, $0.acknowledgeErrorMessage) = (part.acknowledged?.code ?? .none, part.acknowledged?.message)
-            $0.records = part.pieces.isEmpty ? .bytes(.empty) : .pieces(part.pieces)
+            $0.partitionIndex = part.key.partition
+            $0.errorCode = part.code
+            $0.currentLeader = part.currentLeader()
+            $0.acknowledgeErrorCode = part.acknowledged?.code ?? .none
+            $0.acknowledgeErrorMessage = part.acknowledged?.message
+            $0.records = part.chunks.isEmpty ? .bytes(.empty) : .pieces(part.chunks)
             $0.acquiredRecords = part.ranges.map { range in
                 ShareFetchResponse.AcquiredRecords {
-                    ($0.firstOffset, $0.lastOffset, $0.deliveryCount) = (range.first, range.last, range.deliveryCount)
+                    $0.firstOffset = range.first
+                    $0.lastOffset = range.last
+                    $0.deliveryCount = range.deliveryCount
                 }
             }
         }
@@ -47,43 +59,51 @@ enum ShareFetchHandler {
 }
 
 enum ShareAcknowledgeHandler {
-    static func handle(_ request: ShareAcknowledgeRequest, _ call: Call) {
-        func refuse(_ code: ErrorCode) { call.answer(ShareAcknowledgeResponse { $0.errorCode = code }) }
-        guard call.shard.shares.isServed else { return refuse(.unsupportedVersion) }
-        guard let client = ShareClient(request.groupId, request.memberId, call) else { return refuse(.invalidRequest) }
+    static func handle(_ request: ShareAcknowledgeRequest, call: Call) {
+        func refuse(_ code: ErrorCode) { call.respond(ShareAcknowledgeResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call) else {
+            return refuse(.invalidRequest)
+        }
         let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
-        client.submit(call) { call.shard.shares.acknowledge(step) { respond($0, call) } }
+        client.submit(call) { call.shard.shares.acknowledge(step) { respond($0, call: call) } }
     }
 
-    private static func respond(_ outcome: ShareOutcome, _ call: Call) {
+    private static func respond(_ outcome: ShareOutcome, call: Call) {
         var response = ShareAcknowledgeResponse()
-        (response.errorCode, response.acquisitionLockTimeoutMs) = (outcome.code, outcome.lockMilliseconds)
+        response.errorCode = outcome.code
+        response.acquisitionLockTimeoutMs = outcome.lockMilliseconds
         for part in outcome.parts {
             if response.responses.last?.topicId != part.key.topicId {
-                response.responses.append(ShareAcknowledgeResponse.ShareAcknowledgeTopicResponse { $0.topicId = part.key.topicId })
+                response.responses.append(
+                    ShareAcknowledgeResponse.ShareAcknowledgeTopicResponse { $0.topicId = part.key.topicId })
             }
             response.responses[response.responses.count - 1].partitions.append(
                 ShareAcknowledgeResponse.PartitionData {
-                    ($0.partitionIndex, $0.currentLeader) = (part.key.partition, part.currentLeader())
-                    ($0.errorCode, $0.errorMessage) = (part.acknowledged?.code ?? .none, part.acknowledged?.message)
+                    $0.partitionIndex = part.key.partition
+                    $0.currentLeader = part.currentLeader()
+                    $0.errorCode = part.acknowledged?.code ?? .none
+                    $0.errorMessage = part.acknowledged?.message
                 })
         }
         response.nodeEndpoints = call.endpoints(of: outcome.parts.compactMap { $0.leader?.id.rawValue })
-        call.answer(response)
+        call.respond(response)
     }
 }
 
 extension ShareClient {
     /// Nil if the request does not name the member.
-    fileprivate init?(_ groupId: String?, _ memberId: String?, _ call: Call) {
+    fileprivate init?(_ groupId: String?, memberId: String?, call: Call) {
         guard let groupId, !groupId.isEmpty, let memberId, !memberId.isEmpty else { return nil }
-        self.init(groupId: groupId, memberId: memberId, connection: call.connectionNumber, subject: call.access?.subject)
+        self.init(
+            groupId: groupId, memberId: memberId, connection: call.connectionNumber, subject: call.access?.subject)
     }
 
-    /// Runs `send`, which gives the request of `call` to the group. The group learns when the connection ends, and when the node stops.
-    fileprivate func submit(_ call: Call, _ send: () -> Void) {
+    /// Runs `send`, which submits the request to the share group, and arranges to notify the group on disconnect or
+    /// shutdown.
+    fileprivate func submit(_ call: Call, send: () -> Void) {
         let shares = call.shard.shares
-        guard call.atEndOfConnection("share:" + groupId, { shares.endConnection(of: self) }) else {
+        guard call.onConnectionClose("share:" + groupId, action: { shares.endConnection(of: self) }) else {
             return call.fail("the connection has members of too many share groups: use further connections")
         }
         send()
@@ -92,9 +112,12 @@ extension ShareClient {
 }
 
 extension ShareOutcome.Part {
-    /// Has -1 if the response names no leader: some clients take 0 for a broker.
+    /// Uses -1 if there is no leader to report, because some clients treat 0 as a broker ID.
     fileprivate func currentLeader<Leader: CurrentLeader>() -> Leader {
-        Leader { ($0.leaderId, $0.leaderEpoch) = (leader?.id.rawValue ?? -1, leader?.epoch.rawValue ?? -1) }
+        Leader {
+            $0.leaderId = leader?.id.rawValue ?? -1
+            $0.leaderEpoch = leader?.epoch.rawValue ?? -1
+        }
     }
 }
 
@@ -109,8 +132,8 @@ extension ShareFetchRequest.AcknowledgementBatch: AcknowledgementRange {}
 extension ShareAcknowledgeRequest.AcknowledgementBatch: AcknowledgementRange {}
 
 extension PartitionAcknowledgements {
-    /// Ranges are in order. Only a request `isRenewal` can renew locks.
-    fileprivate init(_ key: TopicIdPartition, _ ranges: [some AcknowledgementRange], isRenewal: Bool) {
+    /// The ranges must be ascending. Locks can be renewed only if `isRenewal` is set.
+    fileprivate init(_ key: TopicIdPartition, ranges: [some AcknowledgementRange], isRenewal: Bool) {
         var acknowledgements: [ShareAcknowledgement] = []
         var previous: Int64 = 0
         let isValid = ranges.allSatisfy { range in
@@ -118,7 +141,7 @@ extension PartitionAcknowledgements {
             return range.firstOffset >= previous && range.lastOffset >= range.firstOffset && range.lastOffset < .max
                 && PartitionAcknowledgements.add(range, isRenewal: isRenewal, to: &acknowledgements)
         }
-        self.init(key, isValid ? acknowledgements : nil)
+        self.init(key, list: isValid ? acknowledgements : nil)
     }
 
     private static func add(
@@ -133,7 +156,7 @@ extension PartitionAcknowledgements {
             if index > 0, acknowledgements.last?.type == type {
                 acknowledgements[acknowledgements.count - 1].last = last
             } else {
-                acknowledgements.append(ShareAcknowledgement(first: first, last: last, type))
+                acknowledgements.append(ShareAcknowledgement(first: first, last: last, type: type))
             }
         }
         return !types.isEmpty
@@ -141,37 +164,44 @@ extension PartitionAcknowledgements {
 }
 
 extension ShareFetchRequest {
-    func demand(bytesMax: Int) -> ShareDemand {
-        var demand = ShareDemand()
-        demand.added = topics.flatMap { topic in topic.partitions.map { TopicIdPartition(topic.topicId, $0.partitionIndex) } }
-        demand.removed = Set(forgottenTopicsData.flatMap { topic in topic.partitions.map { TopicIdPartition(topic.topicId, $0) } })
-        (demand.isRenewal, demand.wait) = (isRenewAck, .milliseconds(Int64(max(0, maxWaitMs))))
-        (demand.bytesMin, demand.bytesMax) = (Int(minBytes), min(Int(max(0, maxBytes)), bytesMax))
-        (demand.recordsMax, demand.batchSize, demand.isExact) = (
-            Int(max(0, maxRecords)), max(1, Int(batchSize)), shareAcquireMode == 1
-        )
+    func demand(byteLimit: Int) -> ShareFetchParameters {
+        var demand = ShareFetchParameters()
+        demand.added = topics.flatMap { topic in
+            topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0.partitionIndex) }
+        }
+        demand.removed = Set(
+            forgottenTopicsData.flatMap { topic in
+                topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0) }
+            })
+        demand.isRenewal = isRenewAck
+        demand.wait = .milliseconds(Int64(max(0, maxWaitMs)))
+        demand.minBytes = Int(minBytes)
+        demand.maxBytes = min(Int(max(0, maxBytes)), byteLimit)
+        demand.maxRecords = Int(max(0, maxRecords))
+        demand.batchSize = max(1, Int(batchSize))
+        demand.isExact = shareAcquireMode == 1
         return demand
     }
 
     var acknowledgements: [PartitionAcknowledgements] {
         topics.flatMap { topic in
             topic.partitions.filter { !$0.acknowledgementBatches.isEmpty }.map {
-                let partition = TopicIdPartition(topic.topicId, $0.partitionIndex)
-                return PartitionAcknowledgements(partition, $0.acknowledgementBatches, isRenewal: isRenewAck)
+                let partition = TopicIdPartition(topic.topicId, partition: $0.partitionIndex)
+                return PartitionAcknowledgements(partition, ranges: $0.acknowledgementBatches, isRenewal: isRenewAck)
             }
         }
     }
 
     /// Whether a request that renews locks asks for records, too, which it must not.
-    var isContradictory: Bool { isRenewAck && (maxBytes != 0 || minBytes != 0 || maxRecords != 0 || maxWaitMs != 0) }
+    var isInvalidRenewal: Bool { isRenewAck && (maxBytes != 0 || minBytes != 0 || maxRecords != 0 || maxWaitMs != 0) }
 }
 
 extension ShareAcknowledgeRequest {
     var acknowledgements: [PartitionAcknowledgements] {
         topics.flatMap { topic in
             topic.partitions.map {
-                let partition = TopicIdPartition(topic.topicId, $0.partitionIndex)
-                return PartitionAcknowledgements(partition, $0.acknowledgementBatches, isRenewal: isRenewAck)
+                let partition = TopicIdPartition(topic.topicId, partition: $0.partitionIndex)
+                return PartitionAcknowledgements(partition, ranges: $0.acknowledgementBatches, isRenewal: isRenewAck)
             }
         }
     }

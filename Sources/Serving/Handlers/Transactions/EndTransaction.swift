@@ -10,19 +10,21 @@ enum EndTransactionHandler {
     /// The first version whose clients know PRODUCER_FENCED.
     private static let firstVersionWithFenced: Int16 = 2
 
-    static func handle(_ request: EndTxnRequest, _ call: Call) {
-        func answer(_ response: EndTxnResponse) {
+    static func handle(_ request: EndTxnRequest, call: Call) {
+        func respond(_ response: EndTxnResponse) {
             var response = response
             if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }
-            call.answer(response)
+            call.respond(response)
         }
-        guard !request.transactionalId.isEmpty else { return answer(EndTxnResponse { $0.errorCode = .invalidRequest }) }
+        guard !request.transactionalId.isEmpty else {
+            return respond(EndTxnResponse { $0.errorCode = .invalidRequest })
+        }
         let isNewProtocol = call.version >= firstVersionWithNewProtocol
-        call.waitsForOthers()
-        call.shard.transactions.askWithProducerId(request.transactionalId) { core, freshId, token, moment in
-            core.endTransaction(request, isNewProtocol: isNewProtocol, freshId: freshId, token, moment)
-        } then: { outcome in
-            answer(outcome.reply { code in EndTxnResponse { $0.errorCode = code } })
+        call.markWaiting()
+        call.shard.transactions.submitWithProducerId(request.transactionalId) { core, freshId, token, moment in
+            core.endTransaction(request, isNewProtocol: isNewProtocol, freshId: freshId, token: token, moment: moment)
+        } completion: { outcome in
+            respond(outcome.reply { code in EndTxnResponse { $0.errorCode = code } })
         }
     }
 }

@@ -1,9 +1,11 @@
-// What the fuzzers share: the choice of an entry by its name, the way into libFuzzer's loop, and a cursor over an input.
+// What the fuzzers share: the choice of an entry by its name, the way into libFuzzer's loop, and a cursor over an
+// input.
 
 import Bytes
 import Synchronization
 
-/// Something that decodes or parses, with all that must hold of what it gives. Each run fuzzes one, on a corpus of its own.
+/// Something that decodes or parses, with all that must hold of what it gives. Each run fuzzes one, on a corpus of its
+/// own.
 package struct Entry: Sendable {
     package var name: String
     package var run: @Sendable (inout Input) -> Void
@@ -32,8 +34,8 @@ public func fuzz(_ start: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     return 0
 }
 
-/// Hands the loop to libFuzzer for the entry that the first argument names, with the other arguments. Without any it prints the
-/// names of all entries.
+/// Hands the loop to libFuzzer for the entry that the first argument names, with the other arguments. Without any it
+/// prints the names of all entries.
 package func drive(_ entries: [Entry]) {
     let names = CommandLine.arguments.dropFirst()
     guard let name = names.first else { return print(entries.map(\.name).joined(separator: "\n")) }

@@ -11,7 +11,9 @@ func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
 }
 
 private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Code?) {
-    var (frames, assembler, count) = (FrameReader(frameMax: 8192), CommandAssembler(), 0)
+    var frames = FrameReader(maxFrame: 8192)
+    var assembler = CommandAssembler()
+    var count = 0
     do throws(AmqpError) {
         for var rest in parts {
             while let frame = try frames.next(from: &rest) { if try assembler.add(frame) != nil { count += 1 } }

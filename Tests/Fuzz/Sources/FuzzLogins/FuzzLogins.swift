@@ -1,4 +1,5 @@
-// The fuzzers of what a client sends before anybody knows it, of what servers and issuers of tokens answer, and of login settings.
+// The fuzzers of what a client sends before anybody knows it, of what servers and issuers of tokens answer, and of
+// login settings.
 
 import Basics
 import Bytes
@@ -30,17 +31,18 @@ private let now = Timestamp(milliseconds: 1_700_000_060_000)
 /// Without keys no token is good, whatever it says.
 private func fuzzToken(_ text: String) {
     guard let token = try? JsonWebToken(text) else { return }
-    let strict = TokenRules(keys: TokenKeys(fixed: []), audiences: ["martlet"], issuer: "i")
+    let strict = TokenValidator(keys: JwksCache(fixed: []), audiences: ["martlet"], issuer: "i")
     precondition((try? strict.check(token, at: now)) == nil, "nobody has signed the token")
     var open = strict
     open.acceptsUnsigned = true
     guard let user = try? open.check(token, at: now) else { return }
-    precondition(text.hasSuffix(".") && !user.name.isEmpty && user.expiresAt != nil, "a token names somebody, and has an end")
+    precondition(
+        text.hasSuffix(".") && !user.name.isEmpty && user.expiresAt != nil, "a token names somebody, and has an end")
 }
 
 private func fuzzKeys(_ bytes: [UInt8]) {
     guard let keys = try? JsonWebKey.set(ByteSlice(bytes)), let example else { return }
-    let rules = TokenRules(keys: TokenKeys(fixed: keys), audiences: [], issuer: nil)
+    let rules = TokenValidator(keys: JwksCache(fixed: keys), audiences: [], issuer: nil)
     _ = try? rules.check(example, at: now)
 }
 
@@ -62,14 +64,16 @@ private func fuzzBearer(_ bytes: [UInt8]) {
 
 // MARK: Passwords
 
-/// Nobody is let in: the only user has a password that no input has, and a proof of it needs the random part of the server.
+/// Nobody is let in: the only user has a password that no input has, and a proof of it needs the random part of the
+/// server.
 private func fuzzServer(_ mechanism: SaslMechanism, _ input: inout Input) {
     let users = SaslUsers(passwords: ["a": "\u{1F512} 7"], now: { now }) { _, name in
         guard name == "a" else { return nil }
         return ScramCredential(
-            salt: [1], storedKey: Array(repeating: 2, count: 32), serverKey: Array(repeating: 3, count: 32), iterations: 4096)
+            salt: [1], storedKey: Array(repeating: 2, count: 32), serverKey: Array(repeating: 3, count: 32),
+            iterations: 4096)
     }
-    var server = SaslServer(mechanism, users)
+    var server = SaslServer(mechanism, users: users)
     for _ in 0..<3 {
         guard let reply = try? server.respond(to: input.part()) else { return }
         if case .done = reply { preconditionFailure("a stranger was let in") }

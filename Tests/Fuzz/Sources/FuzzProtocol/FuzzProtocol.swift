@@ -1,5 +1,6 @@
-// The fuzzers of the messages, by what they are for. The first two bytes choose one of the kind, the third its version, the rest
-// is decoded. What decodes must be written in exactly the size that was promised, and must decode again to the same value.
+// The fuzzers of the messages, by what they are for. The first two bytes choose one of the kind, the third its version,
+// the rest is decoded. What decodes must be written in exactly the size that was promised, and must decode again to the
+// same value.
 
 import Bytes
 import FuzzDriver
@@ -70,7 +71,7 @@ private func fuzzMetadataRecord(_ bytes: [UInt8]) {
 
 /// What a client pushes, unpacked. However it is nested, there are no more values than wanted.
 private func fuzzClientMetrics(_ bytes: [UInt8]) {
-    guard let metrics = try? ClientMetric.all(in: ByteSlice(bytes), countMax: 50) else { return }
+    guard let metrics = try? ClientMetric.all(in: ByteSlice(bytes), maxCount: 50) else { return }
     precondition(metrics.count <= 50, "no more values than wanted")
     precondition(metrics.allSatisfy { $0.name.utf8.count <= 600 && $0.labels.utf8.count <= 12_000 }, "texts are short")
 }

@@ -1,4 +1,5 @@
-// The fuzzers of what a node replays when it starts: snapshots of the metadata log, the quorum's state, records of groups.
+// The fuzzers of what a node replays when it starts: snapshots of the metadata log, the quorum's state, records of
+// groups.
 
 import Basics
 import Bytes
@@ -21,16 +22,17 @@ enum FuzzReplay {
     }
 }
 
-private let folder = "d/" + MetadataStore.partition.description + "/"
+private let directory = "d/" + MetadataStore.partition.description + "/"
 
 private func fuzzQuorumState(_ bytes: [UInt8]) {
-    let files = MemoryFiles([folder + MetadataStore.stateName: bytes])
-    let store = MetadataStore(folder: "d", files)
+    let files = MemoryFiles([directory + MetadataStore.stateName: bytes])
+    let store = MetadataStore(logDirectory: "d", fileSystem: files)
     guard let state = try? store.readState(), (try? store.write(state)) != nil else { return }
     precondition((try? store.readState()) == state, "the quorum's state reads as written")
 }
 
-/// Batches of the input's making, each with length and checksum mended, between those that a snapshot begins and ends with.
+/// Batches of the input's making, each with length and checksum mended, between those that a snapshot begins and ends
+/// with.
 private func fuzzSnapshot(_ input: inout Input) {
     let isFramed = input.choice(2) == 1
     let whole = MetadataSnapshot(
@@ -43,7 +45,7 @@ private func fuzzSnapshot(_ input: inout Input) {
     }
     if isFramed { content += whole.last ?? [] }
     let name = MetadataStore.snapshotName(end: .zero, epoch: LeaderEpoch(0))
-    let store = MetadataStore(folder: "d", MemoryFiles([folder + name: content]))
+    let store = MetadataStore(logDirectory: "d", fileSystem: MemoryFiles([directory + name: content]))
     guard let found = try? store.snapshots() else { return }
     precondition(found.count == 1, "a snapshot is found by its name")
     guard let batches = try? store.batches(of: found[0]) else { return }

@@ -13,7 +13,7 @@ import Records
 #endif
 
 /// The files of a log folder by their paths.
-struct DamagedFolder {
+struct DamagedDirectory {
     private static let root = "d"
     private static let plain = TopicPartition("t", 0)
     private static let compacted = TopicPartition("c", 0)
@@ -38,12 +38,12 @@ struct DamagedFolder {
 
     private static func written() throws -> [String: [UInt8]] {
         let files = MemoryFiles()
-        let logs = try LogFolder(root, files)
+        let logs = try LogDirectory(root, fileSystem: files)
         try logs.createPartitions([plain, compacted], topicId: Uuid(high: 1, low: 2))
-        var checkpoints = LogFolder.Checkpoints()
+        var checkpoints = LogDirectory.Checkpoints()
         var shapes: [TopicPartition: LogShape] = [:]
         for partition in [plain, compacted] {
-            let log = try open(partition, logs, LogFolder.Checkpoints())
+            let log = try open(partition, logs, LogDirectory.Checkpoints())
             for index in 0..<30 {
                 if index % 15 == 0 { log.beginEpoch(LeaderEpoch(Int32(truncatingIfNeeded: index))) }
                 try append(try batch(index, isTransactional: partition == plain), to: log)
@@ -77,7 +77,8 @@ struct DamagedFolder {
             for number in 0..<2 {
                 let value = [UInt8](repeating: UInt8(truncatingIfNeeded: index), count: 20 + index * 7 % 60)
                 builder.append(
-                    timestamp: time, key: ByteSlice([UInt8(truncatingIfNeeded: (index + number) % 6)]), value: ByteSlice(value))
+                    timestamp: time, key: ByteSlice([UInt8(truncatingIfNeeded: (index + number) % 6)]),
+                    value: ByteSlice(value))
             }
         }
         guard let batch = RecordBatch(try builder.finish()) else { throw StorageError.closed }
@@ -85,7 +86,7 @@ struct DamagedFolder {
     }
 
     private static func open(
-        _ partition: TopicPartition, _ logs: LogFolder, _ checkpoints: LogFolder.Checkpoints
+        _ partition: TopicPartition, _ logs: LogDirectory, _ checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) -> PartitionLog {
         var loader = LogLoader(
             partition: partition, directory: logs.directory(of: partition), fileSystem: logs.fileSystem,
@@ -116,7 +117,7 @@ struct DamagedFolder {
         let range = try log.cleanableRange(stable: log.endOffset, now: now)
         guard range.end > range.firstDirty else { return }
         let run = try CompactionRun(
-            log, range, CompactionRun.Table(bytes: 1 << 12, loadFactor: 0.9, seed: (3, 4)), now: now)
+            log, range: range, table: CompactionRun.Table(bytes: 1 << 12, loadFactor: 0.9, seed: (3, 4)), now: now)
         while true {
             guard let cleaned = try run.step().cleaned else { continue }
             return log.recordCompacted(below: cleaned)
@@ -127,7 +128,7 @@ struct DamagedFolder {
     private static func read(_ log: PartitionLog) {
         var offset = log.startOffset
         while offset < log.endOffset {
-            guard let answer = try? log.read(from: offset, limit: log.endOffset, countMax: 500, wholeFirst: true),
+            guard let answer = try? log.read(from: offset, limit: log.endOffset, maxCount: 500, wholeFirst: true),
                 let region = answer.region, let file = region.source as? any File,
                 let bytes = try? file.read(at: region.position, count: region.count)
             else {
@@ -148,7 +149,9 @@ struct DamagedFolder {
 
     /// What a node does with each log of `files` until it stops.
     static func serve(_ files: [String: [UInt8]]) {
-        guard let logs = try? LogFolder(root, MemoryFiles(files)), let checkpoints = try? logs.readCheckpoints() else { return }
+        guard let logs = try? LogDirectory(root, fileSystem: MemoryFiles(files)),
+            let checkpoints = try? logs.readCheckpoints()
+        else { return }
         for partition in (try? logs.partitions()) ?? [] {
             _ = try? logs.topicId(of: partition)
             guard let log = try? open(partition, logs, checkpoints) else { continue }
@@ -157,7 +160,7 @@ struct DamagedFolder {
             _ = try? log.expiry(now: Timestamp(milliseconds: 1_000_000_000_000), highWatermark: log.endOffset)
             if partition == compacted { try? compact(log) }
             read(log)
-            _ = try? log.batches(from: log.startOffset, countMax: 300)
+            _ = try? log.batches(from: log.startOffset, maxCount: 300)
             _ = try? log.truncate(to: Offset((log.startOffset.rawValue + log.endOffset.rawValue) / 2))
             read(log)
             log.advanceStart(to: log.endOffset)
@@ -166,29 +169,32 @@ struct DamagedFolder {
         }
     }
 
-    /// Repairs `files`, and answers what is wrong afterwards: a log that cannot be opened, or faults that are still found.
+    /// Repairs `files`, and answers what is wrong afterwards: a log that cannot be opened, or faults that are still
+    /// found.
     static func repair(_ files: [String: [UInt8]], _ mode: LogRepair.Mode) -> [String] {
         let memory = MemoryFiles(files)
         var wrong: [String] = []
         do {
-            let checked = try FolderCheck(root, memory, isOnline: false)
+            let checked = try DirectoryCheck(root, fileSystem: memory, isOnline: false)
             var ends: [TopicPartition: Offset] = [:]
             for partition in try checked.partitions() {
                 let directory = checked.directory(of: partition)
-                try LogRepair.finishInterrupted(directory, memory)
+                try LogRepair.finishInterrupted(directory, fileSystem: memory)
                 let report = try checked.check(partition)
-                var repair = LogRepair(directory, memory, report, configuration: configuration(of: partition))
+                var repair = LogRepair(
+                    directory, fileSystem: memory, report: report, configuration: configuration(of: partition))
                 ends[partition] = try repair.run(report.findings.contains { $0.damage != nil } ? mode : nil)
             }
             try checked.writeCheckpoints(ends)
-            let again = try FolderCheck(root, memory, isOnline: false)
+            let again = try DirectoryCheck(root, fileSystem: memory, isOnline: false)
             for partition in try again.partitions() {
-                // What was taken out is still missing, and nobody knows which is right where epochs and batches disagree.
+                // What was taken out is still missing, and nobody knows which is right where epochs and batches
+                // disagree.
                 wrong += try again.check(partition).findings
                     .filter { $0.kind != .missingRecords && $0.kind != .leaderEpochs }
                     .map { "\($0.kind) \($0.path): \($0.text)" }
             }
-            let logs = try LogFolder(root, memory)
+            let logs = try LogDirectory(root, fileSystem: memory)
             let checkpoints = try logs.readCheckpoints()
             for partition in try logs.partitions() { read(try open(partition, logs, checkpoints)) }
         } catch {

@@ -1,5 +1,5 @@
-// Record batches: as they come, with the checksum mended so that the fields behind it are reached, and with records that
-// we compressed ourselves so that those are reached, too.
+// Record batches: as they come, with the checksum mended so that the fields behind it are reached, and with records
+// that we compressed ourselves so that those are reached, too.
 
 import Basics
 import Bytes
@@ -21,7 +21,8 @@ func fuzzBatch(_ bytes: [UInt8]) {
         while let record = try reader.next() {
             records.append(record)
             _ = record.headers
-            _ = try? RecordDelay.due(of: record, sent: record.timestamp, now: Timestamp(milliseconds: 1_800_000_000_000))
+            _ = try? RecordDelay.due(
+                of: record, sent: record.timestamp, now: Timestamp(milliseconds: 1_800_000_000_000))
         }
     } catch {
         precondition(found == nil, "what was validated does not read: \(error)")

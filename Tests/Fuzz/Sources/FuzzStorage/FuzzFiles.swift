@@ -35,10 +35,14 @@ func fuzzTransactionIndex(_ bytes: [UInt8]) {
 
 func fuzzLeaderEpochs(_ bytes: [UInt8]) {
     let files = MemoryFiles(["d/" + LeaderEpochs.fileName: bytes])
-    guard let epochs = try? LeaderEpochs(reading: "d", files), (try? epochs.write(to: "d", files)) != nil else {
+    guard let epochs = try? LeaderEpochs(reading: "d", fileSystem: files),
+        (try? epochs.write(to: "d", fileSystem: files)) != nil
+    else {
         return
     }
-    guard let again = try? LeaderEpochs(reading: "d", files) else { preconditionFailure("epochs read as written") }
+    guard let again = try? LeaderEpochs(reading: "d", fileSystem: files) else {
+        preconditionFailure("epochs read as written")
+    }
     precondition(again == epochs, "epochs read as written")
     var changed = epochs
     for epoch in [Int32.min, 0, 7, .max] {
@@ -51,10 +55,10 @@ func fuzzLeaderEpochs(_ bytes: [UInt8]) {
 
 func fuzzOffsets(_ bytes: [UInt8]) {
     let files = MemoryFiles(["d/c": bytes])
-    guard let offsets = try? OffsetCheckpoint(reading: "d/c", files),
-        (try? offsets.write(to: "c", in: "d", files)) != nil
+    guard let offsets = try? OffsetCheckpoint(reading: "d/c", fileSystem: files),
+        (try? offsets.write(to: "c", in: "d", fileSystem: files)) != nil
     else { return }
-    precondition((try? OffsetCheckpoint(reading: "d/c", files)) == offsets, "a checkpoint reads as written")
+    precondition((try? OffsetCheckpoint(reading: "d/c", fileSystem: files)) == offsets, "a checkpoint reads as written")
 }
 
 func fuzzProducerSnapshot(_ bytes: [UInt8], mending: Bool) {
@@ -76,14 +80,16 @@ func fuzzIdentity(_ bytes: [UInt8]) {
         "d/meta.properties": bytes, "d/t-0/partition.metadata": bytes, "d/.kafka_cleanshutdown": bytes,
         "d/recovery-point-offset-checkpoint": bytes,
     ])
-    if let identity = try? MetaProperties(reading: "d", files), (try? identity.write(to: "d", files)) != nil {
-        precondition((try? MetaProperties(reading: "d", files)) == identity, "an identity reads as written")
+    if let identity = try? MetaProperties(reading: "d", fileSystem: files),
+        (try? identity.write(to: "d", fileSystem: files)) != nil
+    {
+        precondition((try? MetaProperties(reading: "d", fileSystem: files)) == identity, "an identity reads as written")
     }
-    guard let folder = try? LogFolder("d", files) else { return }
-    _ = folder.previousBrokerEpoch
-    _ = try? folder.readCheckpoints()
-    if let id = try? folder.topicId(of: partition) {
-        precondition((try? folder.createPartitions([partition], topicId: id)) != nil, "a partition can be made")
-        precondition((try? folder.topicId(of: partition)) == id, "a topic id reads as written")
+    guard let directory = try? LogDirectory("d", fileSystem: files) else { return }
+    _ = directory.previousBrokerEpoch
+    _ = try? directory.readCheckpoints()
+    if let id = try? directory.topicId(of: partition) {
+        precondition((try? directory.createPartitions([partition], topicId: id)) != nil, "a partition can be made")
+        precondition((try? directory.topicId(of: partition)) == id, "a topic id reads as written")
     }
 }

@@ -1,4 +1,5 @@
-// A log's folder with any bytes in its files: scanned, verified, opened, and read to its end. And the frames of a stream.
+// A log's folder with any bytes in its files: scanned, verified, opened, and read to its end. And the frames of a
+// stream.
 
 import Basics
 import Bytes
@@ -56,7 +57,8 @@ private func verify(
 ) {
     do {
         let verification = try LogVerification(
-            directory: "d", fileSystem: files, recoveryPoint: recoveryPoint, isClean: isClean, epochMax: LeaderEpoch(100))
+            directory: "d", fileSystem: files, recoveryPoint: recoveryPoint, isClean: isClean,
+            maxEpoch: LeaderEpoch(100))
         let cut = try verification.run()
         precondition(cut.map { !isClean && $0.offset >= recoveryPoint } ?? true, "nothing durable is cut off")
         precondition(files[path]?.count == cut?.position ?? content.count, "it is cut where it says")
@@ -69,7 +71,7 @@ private func verify(
 private func read(_ log: PartitionLog) {
     var offset = log.startOffset
     while offset < log.endOffset {
-        guard let answer = try? log.read(from: offset, limit: log.endOffset, countMax: 1 << 20, wholeFirst: true),
+        guard let answer = try? log.read(from: offset, limit: log.endOffset, maxCount: 1 << 20, wholeFirst: true),
             let region = answer.region, let file = region.source as? any File,
             let bytes = try? file.read(at: region.position, count: region.count)
         else { return }
@@ -82,8 +84,8 @@ private func read(_ log: PartitionLog) {
 }
 
 /// A node's folder with other bytes in some of its files: a node serves what it can of it, and a repair is made of it.
-func fuzzFolder(_ input: inout Input) {
-    var files = DamagedFolder.whole
+func fuzzDirectory(_ input: inout Input) {
+    var files = DamagedDirectory.whole
     let paths = files.keys.sorted()
     let isTruncating = input.choice(2) == 1
     while !input.rest.isEmpty {
@@ -91,8 +93,8 @@ func fuzzFolder(_ input: inout Input) {
         guard let count = files[path]?.count, count > 0 else { continue }
         files[path]?[input.wideChoice(count)] ^= input.byte()
     }
-    DamagedFolder.serve(files)
-    _ = DamagedFolder.repair(files, isTruncating ? .truncate : .dropDamaged)
+    DamagedDirectory.serve(files)
+    _ = DamagedDirectory.repair(files, isTruncating ? .truncate : .dropDamaged)
 }
 
 /// Frames come out as they stand in the stream, however it is cut into pieces.
@@ -107,7 +109,7 @@ func fuzzFrames(_ input: inout Input) {
         expected.append(stream[position + 4..<position + 4 + length])
         position += 4 + length
     }
-    var assembler = FrameAssembler(lengthMax: 1 << 16, buffers: BufferPool(idleBytesMax: 1 << 20))
+    var assembler = FrameAssembler(maxLength: 1 << 16, buffers: BufferPool(maxIdleBytes: 1 << 20))
     var frames: [[UInt8]] = []
     do {
         for start in stride(from: 0, to: stream.count, by: step) {

@@ -27,7 +27,7 @@ enum FuzzStorage {
                 Entry("identity") { fuzzIdentity($0.all()) },
                 Entry("segment") { fuzzScanner($0.all()) },
                 Entry("log") { fuzzLog(&$0) },
-                Entry("folder") { fuzzFolder(&$0) },
+                Entry("folder") { fuzzDirectory(&$0) },
                 Entry("frames") { fuzzFrames(&$0) },
             ])
     }

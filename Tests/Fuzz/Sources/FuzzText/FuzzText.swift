@@ -29,8 +29,10 @@ private func fuzzProperties(_ text: String) {
     let values = parseProperties(text)
     let written = values.map { "\(escaped($0.key))=\(escaped($0.value))\n" }.joined()
     let again = parseProperties(written)
-    precondition(again.map(\.key) == values.map(\.key) && again.map(\.value) == values.map(\.value), "properties read as written")
-    _ = try? NodeConfiguration(values, acceptsUnbuilt: true)
+    precondition(
+        again.map(\.key) == values.map(\.key) && again.map(\.value) == values.map(\.value), "properties read as written"
+    )
+    _ = try? NodeConfiguration(values, acceptsUnsupported: true)
     _ = parseEnvironment(values.map { ("KAFKA_" + $0.key, $0.value) })
 }
 
@@ -49,8 +51,9 @@ private func fuzzNodeValue(_ input: inout Input) {
     let text = input.text()
     _ = key.validationError(for: text)
     let configured = ConfiguredValue(key: key.name, value: text, origin: .file)
-    guard let node = try? NodeConfiguration([configured], acceptsUnbuilt: true) else { return }
-    precondition(node.origin(of: key.name) == .file || key.name == "broker.id", "a value that was taken is the effective one")
+    guard let node = try? NodeConfiguration([configured], acceptsUnsupported: true) else { return }
+    precondition(
+        node.origin(of: key.name) == .file || key.name == "broker.id", "a value that was taken is the effective one")
     _ = (node.nodeId, node.roles, node.logDirectories, node.listeners, node.controllerEndpoint, node.brokerEndpoints)
     _ = TopicConfiguration(topic: [:], brokerDynamic: [:], clusterDynamic: [:], node: node)
     _ = KeyTable.broker.suggestion(for: text)
