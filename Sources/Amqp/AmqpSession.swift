@@ -135,7 +135,7 @@ final class AmqpSession: Session {
                 return nil
             }
             if case .close = method.kind { send([.bytes(Frame.method(method.responseId, on: 0))]) }
-            if method.id == MethodId(10, methodId: 50) || method.id == MethodId(10, methodId: 51) {
+            if method.id == .connectionClose || method.id == .connectionCloseOk {
                 closeAfterSending()
             }
             return nil

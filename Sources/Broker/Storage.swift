@@ -2,9 +2,9 @@
 // work, also at the first start of a node.
 
 package import Configuration
-package import Metadata
 package import Environment
 package import Log
+package import Metadata
 
 /// The storage of a node that does not run.
 package enum Storage {

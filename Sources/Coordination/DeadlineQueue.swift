@@ -12,7 +12,7 @@ public import Basics
 @usableFromInline
 package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline
-    struct Entry: Sendable {
+    struct Entry: Comparable, Sendable {
         @usableFromInline var instant: Instant
         @usableFromInline var number: UInt64
         @usableFromInline var key: Key
@@ -25,7 +25,12 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
         }
 
         @inlinable
-        func isBefore(_ other: Entry) -> Bool { (instant, number) < (other.instant, other.number) }
+        static func < (left: Entry, right: Entry) -> Bool {
+            (left.instant, left.number) < (right.instant, right.number)
+        }
+
+        @inlinable
+        static func == (left: Entry, right: Entry) -> Bool { left.number == right.number }
     }
 
     @usableFromInline
@@ -44,7 +49,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
         }
     }
 
-    @usableFromInline var heap: [Entry] = []
+    @usableFromInline var heap = Heap<Entry>()
     @usableFromInline var current: [Key: Deadline] = [:]
     @usableFromInline var nextNumber: UInt64 = 0
 
@@ -56,7 +61,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
 
     /// A time before which nothing is due; nil if there is no deadline.
     @inlinable
-    package var earliest: Instant? { heap.first?.instant }
+    package var earliest: Instant? { heap.min?.instant }
 
     /// Sets the deadline of `key` and replaces an older one; nil cancels it.
     @inlinable
@@ -72,7 +77,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
             return
         }
         current[key] = Deadline(instant: instant, number: nextNumber, entry: (instant, nextNumber))
-        push(Entry(instant: instant, number: nextNumber, key: key))
+        heap.insert(Entry(instant: instant, number: nextNumber, key: key))
         if heap.count > 64 + 2 * current.count { rebuild() } else { dropStale() }
     }
 
@@ -90,10 +95,10 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     package mutating func isDue(_ now: Instant) -> Bool {
         guard let earliest, earliest <= now else { return false }
         if current.values.contains(where: { $0.instant <= now }) { return true }
-        heap = []
+        heap = Heap()
         for (key, deadline) in current {
             current[key]?.entry = (deadline.instant, deadline.number)
-            push(Entry(instant: deadline.instant, number: deadline.number, key: key))
+            heap.insert(Entry(instant: deadline.instant, number: deadline.number, key: key))
         }
         return false
     }
@@ -101,8 +106,8 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     /// Removes and returns the next key whose deadline has passed.
     @inlinable
     package mutating func popDue(_ now: Instant) -> Key? {
-        while let first = heap.first, first.instant <= now {
-            removeFirst()
+        while let first = heap.min, first.instant <= now {
+            heap.popMin()
             // The top of the heap is never stale.
             guard let deadline = current[first.key] else { continue }
             if deadline.number == first.number {
@@ -111,7 +116,7 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
                 return first.key
             }
             current[first.key]?.entry = (deadline.instant, deadline.number)
-            push(Entry(instant: deadline.instant, number: deadline.number, key: first.key))
+            heap.insert(Entry(instant: deadline.instant, number: deadline.number, key: first.key))
             dropStale()
         }
         return nil
@@ -120,41 +125,11 @@ package struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     /// Removes stale entries from the top of the heap.
     @inlinable
     mutating func dropStale() {
-        while let first = heap.first, current[first.key]?.entry.number != first.number { removeFirst() }
+        while let first = heap.min, current[first.key]?.entry.number != first.number { heap.popMin() }
     }
 
     @inlinable
     mutating func rebuild() {
-        let kept = heap.filter { current[$0.key]?.entry.number == $0.number }
-        heap = []
-        for entry in kept { push(entry) }
-    }
-
-    @inlinable
-    mutating func push(_ entry: Entry) {
-        heap.append(entry)
-        var child = heap.count - 1
-        while child > 0 {
-            let parent = (child - 1) / 2
-            guard heap[child].isBefore(heap[parent]) else { return }
-            heap.swapAt(child, parent)
-            child = parent
-        }
-    }
-
-    @inlinable
-    mutating func removeFirst() {
-        heap.swapAt(0, heap.count - 1)
-        heap.removeLast()
-        var parent = 0
-        while true {
-            var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < heap.count {
-                if heap[child].isBefore(heap[least]) { least = child }
-            }
-            guard least != parent else { return }
-            heap.swapAt(parent, least)
-            parent = least
-        }
+        heap = Heap(heap.elements.filter { current[$0.key]?.entry.number == $0.number })
     }
 }

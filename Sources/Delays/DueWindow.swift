@@ -1,5 +1,7 @@
 // A bounded in-memory index of the earliest-due records in a delay log, which may hold far more than fit in memory.
 
+import Basics
+
 /// The release order: by due time, then by arrival.
 package struct DueKey: Hashable, Comparable, Sendable {
     /// Milliseconds since 1970.
@@ -21,7 +23,7 @@ package struct DueKey: Hashable, Comparable, Sendable {
 }
 
 /// The location of a record in a delay log.
-package struct DueEntry: Hashable, Sendable {
+package struct DueEntry: Hashable, Comparable, Sendable {
     package var key: DueKey
     /// The byte position within the batch.
     var position: Int32
@@ -32,12 +34,13 @@ package struct DueEntry: Hashable, Sendable {
         self.position = position
         self.size = size
     }
+
+    package static func < (left: DueEntry, right: DueEntry) -> Bool { left.key < right.key }
 }
 
 /// Invariant: contains exactly the offered entries up to `horizon` that have not been removed.
 package struct DueWindow: Sendable {
-    /// A binary heap.
-    private(set) var entries: [DueEntry] = []
+    private var heap = Heap<DueEntry>()
     private(set) var horizon: DueKey
     /// The window is trimmed when it exceeds 1.5 times this.
     var capacity: Int
@@ -47,49 +50,33 @@ package struct DueWindow: Sendable {
         self.capacity = max(1, capacity)
     }
 
-    package var count: Int { entries.count }
-    var first: DueEntry? { entries.first }
+    package var count: Int { heap.count }
+    var first: DueEntry? { heap.min }
+    var entries: [DueEntry] { heap.elements }
     /// Whether no entry was left out.
     var isComplete: Bool { horizon == .last }
 
     package mutating func offer(_ entry: DueEntry) {
         guard entry.key <= horizon else { return }
-        var index = entries.count
-        entries.append(entry)
-        while index > 0, case let parent = (index - 1) / 2, entry.key < entries[parent].key {
-            entries[index] = entries[parent]
-            index = parent
-        }
-        entries[index] = entry
-        if entries.count > capacity + capacity / 2 { trim() }
+        heap.insert(entry)
+        if heap.count > capacity + capacity / 2 { trim() }
     }
 
     mutating func removeFirst() {
-        let moved = entries.removeLast()
-        guard !entries.isEmpty else {
-            entries = []
-            return
-        }
-        var index = 0
-        while case var child = 2 * index + 1, child < entries.count {
-            if child + 1 < entries.count, entries[child + 1].key < entries[child].key { child += 1 }
-            guard entries[child].key < moved.key else { break }
-            entries[index] = entries[child]
-            index = child
-        }
-        entries[index] = moved
+        heap.popMin()
+        // Release the storage of an idle target.
+        if heap.count == 0 { heap = Heap() }
     }
 
     mutating func removeAll(where isGone: (DueEntry) -> Bool) {
-        entries = entries.filter { !isGone($0) }.sorted { $0.key < $1.key }
+        heap = Heap(entries.filter { !isGone($0) }.sorted())
     }
 
     /// Keeps the first `capacity` entries. They are in order afterwards.
     mutating func trim() {
-        entries.sort { $0.key < $1.key }
-        guard entries.count > capacity else { return }
-        entries = entries.prefix(capacity).map(\.self)
-        horizon = entries[capacity - 1].key
+        let sorted = entries.sorted()
+        heap = Heap(Array(sorted.prefix(capacity)))
+        if sorted.count > capacity { horizon = sorted[capacity - 1].key }
     }
 
     /// Advances the horizon using `parts`, which together must have been offered every entry beyond it.

@@ -27,7 +27,7 @@ final class ReleaseScheduler {
     /// The owner. Pending closures hold their own strong references to it.
     private unowned let log: DelayLogLeader
     /// Targets whose committed release is waiting for in-flight capacity.
-    private var ready: ArraySlice<(target: DelayTarget, backoff: Backoff)> = []
+    private var ready: Deque<(target: DelayTarget, backoff: Backoff)> = []
     private var inFlightBytes = 0
     /// Targets whose completed release has not been recorded in the log yet.
     private var arrived: Set<DelayTarget> = []
@@ -130,7 +130,7 @@ final class ReleaseScheduler {
 
     /// The log has committed the releases of these targets.
     func send(_ targets: [DelayTarget]) {
-        ready += targets.map { ($0, Backoff(from: .milliseconds(20), to: .milliseconds(500))) }
+        ready.append(contentsOf: targets.map { ($0, Backoff(from: .milliseconds(20), to: .milliseconds(500))) })
         sendReady()
     }
 
@@ -156,7 +156,6 @@ final class ReleaseScheduler {
                 log.delays.release(batch, to: id, metadataOffset: metadataOffset, completion: finish)
             }
         }
-        ready.forgetRemoved()
     }
 
     private func completeRelease(_ target: DelayTarget, count: Int) {

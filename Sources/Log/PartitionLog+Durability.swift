@@ -4,8 +4,8 @@
 // snapshots. The next start trusts it. A failed sync takes the log directory offline (`DirectoryFileSystem`), and
 // nothing is synced there any more.
 
-import Environment
 package import Basics
+import Environment
 import Synchronization
 
 extension PartitionLog {

@@ -3,8 +3,8 @@
 
 import Basics
 import Client
-import Synchronization
 import Environment
+import Synchronization
 
 extension Cluster {
     /// Makes a producer whose records belong to transactions. It takes over `transactionalId`: the brokers reject an

@@ -1,8 +1,8 @@
 // Subprocess support for CLI commands. Not used on event loops.
 
 package import Bytes
-package import Environment
 import CLinux
+package import Environment
 import Glibc
 
 /// A running program. Any thread may call, but only one may wait.

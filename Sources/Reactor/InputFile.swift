@@ -1,8 +1,8 @@
 // A file that a command reads from start to end: a regular file, a pipe, or a device.
 
 package import Bytes
-package import Environment
 import CLinux
+package import Environment
 
 /// An open file. Calls block, so only command-line programs use it, outside of event loops.
 package struct InputFile: Sendable {

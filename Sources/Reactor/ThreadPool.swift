@@ -2,6 +2,7 @@
 //
 // Invariant: tasks queued before `stop` run exactly once; later tasks are dropped. `run` is thread-safe.
 
+import Basics
 import Environment
 import Glibc
 import Synchronization
@@ -9,27 +10,9 @@ import Synchronization
 /// The pool of the real environment.
 package final class ThreadPool: Pool {
     private struct Queue {
-        var work: [@Sendable () -> Void] = []
-        var head = 0
+        var work = Deque<@Sendable () -> Void>()
         var isStopped = false
         var threads: [Thread] = []
-
-        var hasWork: Bool { head < work.count }
-
-        mutating func next() -> (@Sendable () -> Void)? {
-            guard hasWork else { return nil }
-            let item = work[head]
-            work[head] = {}
-            head += 1
-            if head == work.count {
-                work.removeAll(keepingCapacity: work.capacity <= 1024)
-                head = 0
-            } else if head >= 1024, head * 2 > work.count {
-                work.removeFirst(head)
-                head = 0
-            }
-            return item
-        }
     }
 
     private let queue = Mutex(Queue())
@@ -61,14 +44,14 @@ package final class ThreadPool: Pool {
 
     private func work() {
         while true {
-            let (item, isStopped) = queue.withLock { ($0.next(), $0.isStopped) }
+            let (item, isStopped) = queue.withLock { ($0.work.popFirst(), $0.isStopped) }
             if let item {
                 item()
             } else if isStopped {
                 return
             } else {
                 workAvailable.locked {
-                    while queue.withLock({ !$0.hasWork && !$0.isStopped }) { workAvailable.wait() }
+                    while queue.withLock({ $0.work.isEmpty && !$0.isStopped }) { workAvailable.wait() }
                 }
             }
         }

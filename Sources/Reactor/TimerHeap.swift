@@ -11,14 +11,14 @@ import Basics
 import Environment
 
 struct TimerHeap {
-    private struct Entry {
+    private struct Entry: Comparable {
         var instant: Instant
         var sequence: UInt64
         var slot: UInt32
         var generation: UInt32
 
-        func precedes(_ other: Entry) -> Bool {
-            instant != other.instant ? instant < other.instant : sequence < other.sequence
+        static func < (left: Entry, right: Entry) -> Bool {
+            left.instant != right.instant ? left.instant < right.instant : left.sequence < right.sequence
         }
     }
 
@@ -27,7 +27,7 @@ struct TimerHeap {
         var generation: UInt32 = 1
     }
 
-    private var heap: [Entry] = []
+    private var heap = Heap<Entry>()
     private var slots: [Slot] = []
     private var freeSlots: [UInt32] = []
     private var cancelled = 0
@@ -48,8 +48,7 @@ struct TimerHeap {
         slots[Int(slot)].action = action
         let generation = slots[Int(slot)].generation
         sequence += 1
-        heap.append(Entry(instant: instant, sequence: sequence, slot: slot, generation: generation))
-        siftUp(heap.count - 1)
+        heap.insert(Entry(instant: instant, sequence: sequence, slot: slot, generation: generation))
         return TimerToken(rawValue: UInt64(generation) << 32 | UInt64(slot))
     }
 
@@ -70,16 +69,16 @@ struct TimerHeap {
     /// The instant of the next timer.
     mutating func nextInstant() -> Instant? {
         skipCancelled()
-        return heap.first?.instant
+        return heap.min?.instant
     }
 
     /// Removes and returns the next timer that is due at `now`, if its number is not above `last`.
     mutating func takeDue(at now: Instant, scheduledUpTo last: UInt64) -> (() -> Void)? {
         skipCancelled()
-        guard let top = heap.first, top.instant <= now, top.sequence <= last else { return nil }
+        guard let top = heap.min, top.instant <= now, top.sequence <= last else { return nil }
         let action = slots[Int(top.slot)].action
         free(top.slot)
-        removeTop()
+        heap.popMin()
         return action
     }
 
@@ -92,48 +91,14 @@ struct TimerHeap {
     }
 
     private mutating func skipCancelled() {
-        while cancelled > 0, let top = heap.first, isCancelled(top) {
+        while cancelled > 0, let top = heap.min, isCancelled(top) {
             cancelled -= 1
-            removeTop()
+            heap.popMin()
         }
     }
 
     private mutating func dropCancelled() {
-        heap = heap.filter { !isCancelled($0) }
+        heap = Heap(heap.elements.filter { !isCancelled($0) })
         cancelled = 0
-        for index in stride(from: heap.count / 2 - 1, through: 0, by: -1) { siftDown(index) }
-    }
-
-    private mutating func removeTop() {
-        let last = heap.removeLast()
-        guard !heap.isEmpty else { return }
-        heap[0] = last
-        siftDown(0)
-    }
-
-    private mutating func siftUp(_ start: Int) {
-        var index = start
-        let entry = heap[index]
-        while index > 0 {
-            let parent = (index - 1) / 2
-            guard entry.precedes(heap[parent]) else { break }
-            heap[index] = heap[parent]
-            index = parent
-        }
-        heap[index] = entry
-    }
-
-    private mutating func siftDown(_ start: Int) {
-        var index = start
-        let entry = heap[index]
-        while true {
-            var child = index * 2 + 1
-            guard child < heap.count else { break }
-            if child + 1 < heap.count, heap[child + 1].precedes(heap[child]) { child += 1 }
-            guard heap[child].precedes(entry) else { break }
-            heap[index] = heap[child]
-            index = child
-        }
-        heap[index] = entry
     }
 }

@@ -1,8 +1,8 @@
 // Decompresses and decodes the metrics of one PushTelemetry request, with limits that guard against decompression
 // bombs.
 
-import Records
 import Basics
+import Records
 package import WireProtocol
 
 extension TelemetryTable.Push {

@@ -20,7 +20,7 @@ final class Deletions {
     private static let objectsAtOnce = 100
 
     private unowned let service: BucketService
-    private var due = Line<TieredReplica>()
+    private var due = Deque<TieredReplica>()
     private var runningCount = 0
 
     init(_ service: BucketService) { self.service = service }
@@ -71,7 +71,7 @@ final class Deletions {
     func begin() {
         while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
             service.ownership.isFreshlyOwn(),
-            let entry = due.next()
+            let entry = due.popFirst()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)

@@ -37,11 +37,11 @@ final class Downloads {
 
     private unowned let service: BucketService
     private(set) lazy var cache = ChunkCache(service)
-    private var requests: [Uuid: Line<Request>] = [:]
-    private var topicRotation = Line<Uuid>()
+    private var requests: [Uuid: Deque<Request>] = [:]
+    private var topicRotation = Deque<Uuid>()
     /// Requests that have finished one step. They go first.
-    private var resumed = Line<Request>()
-    private var readAheads = Line<Request>()
+    private var resumed = Deque<Request>()
+    private var readAheads = Deque<Request>()
     private var running: [Part: [Request]] = [:]
     private var quota = TransferQuota()
     private var hasTimer = false
@@ -67,7 +67,7 @@ final class Downloads {
             enqueueReadAhead(request)
         } else {
             if requests[remote.key.topicId] == nil { topicRotation.append(remote.key.topicId) }
-            requests[remote.key.topicId, default: Line()].append(request)
+            requests[remote.key.topicId, default: Deque()].append(request)
         }
         begin()
     }
@@ -93,9 +93,9 @@ final class Downloads {
     func close() { cache.removeAll() }
 
     private func next() -> Request? {
-        if let request = resumed.next() { return request }
-        guard let topic = topicRotation.next() else { return readAheads.next() }
-        let request = requests[topic]?.next()
+        if let request = resumed.popFirst() { return request }
+        guard let topic = topicRotation.popFirst() else { return readAheads.popFirst() }
+        let request = requests[topic]?.popFirst()
         if requests[topic]?.count == 0 { requests[topic] = nil } else { topicRotation.append(topic) }
         return request
     }

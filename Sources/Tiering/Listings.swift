@@ -32,8 +32,8 @@ final class Listings {
 
     private unowned let service: BucketService
     /// Listings that a consumer or election waits for. They go first.
-    private var urgent = Line<TieredReplica>()
-    private var others = Line<TieredReplica>()
+    private var urgent = Deque<TieredReplica>()
+    private var others = Deque<TieredReplica>()
     private var running: Set<ObjectIdentifier> = []
 
     init(_ service: BucketService) { self.service = service }
@@ -69,7 +69,9 @@ final class Listings {
     }
 
     func begin() {
-        while running.count < bucket.concurrency, bucket.isReady(.list), let entry = urgent.next() ?? others.next() {
+        while running.count < bucket.concurrency, bucket.isReady(.list),
+            let entry = urgent.popFirst() ?? others.popFirst()
+        {
             entry.isUrgent = false
             // A replica may be in both queues.
             guard entry.listing.isTaken, entry.isCurrent, running.insert(ObjectIdentifier(entry)).inserted else {

@@ -31,7 +31,7 @@ final class ChunkCache {
     private var count = 0
     /// Each chunk uses a file descriptor.
     private let maxCount: Int
-    private var metadata = Line<(name: ObjectName, byteCount: Int, owner: RemoteLog)>()
+    private var metadata = Deque<(name: ObjectName, byteCount: Int, owner: RemoteLog)>()
     private var metadataBytes = 0
 
     init(_ service: BucketService) {
@@ -123,7 +123,7 @@ final class ChunkCache {
     func removeAll() { for index in chunks.indices.reversed() { remove(index) } }
 
     func insert(_ found: RemoteSegmentMetadata, of name: ObjectName, owner: RemoteLog) {
-        while metadataBytes + found.byteCount > ChunkCache.maxMetadataBytes, let oldest = metadata.next() {
+        while metadataBytes + found.byteCount > ChunkCache.maxMetadataBytes, let oldest = metadata.popFirst() {
             metadataBytes -= oldest.byteCount
             oldest.owner.state.withLock { $0.metadata[oldest.name] = nil }
         }

@@ -112,22 +112,3 @@ final class TieredReplica {
     /// For log lines.
     var fields: [(String, String)] { [("partition", "\(replica.id)")] }
 }
-
-/// Work that waits for its turn, the first one first.
-struct Line<Element> {
-    private var front: [Element] = []
-    private var back: [Element] = []
-
-    var count: Int { front.count + back.count }
-
-    mutating func append(_ element: Element) { back.append(element) }
-    mutating func prepend(_ element: Element) { front.append(element) }
-
-    mutating func next() -> Element? {
-        if front.isEmpty {
-            front = back.reversed()
-            back = []
-        }
-        return front.popLast()
-    }
-}

@@ -40,9 +40,9 @@ final class Uploads {
     }
 
     private unowned let service: BucketService
-    private var due = Line<TieredReplica>()
+    private var due = Deque<TieredReplica>()
     /// Uploads to retry. They keep their names, so that no orphaned metadata accumulates.
-    private var failed = Line<Upload>()
+    private var failed = Deque<Upload>()
     private var runningCount = 0
     /// The pool checks one object at a time.
     private var isChecking = false
@@ -111,12 +111,12 @@ final class Uploads {
             quota.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
             service.ownership.state == .own
         {
-            if let upload = failed.next() {
+            if let upload = failed.popFirst() {
                 runningCount += 1
                 send(upload)
                 continue
             }
-            guard !isChecking, let entry = due.next() else { return }
+            guard !isChecking, let entry = due.popFirst() else { return }
             guard entry.isCurrent, service.writers.isReady(for: entry), let offsets = dueOffsets(of: entry) else {
                 entry.uploading.end(next: service.now)
                 continue

@@ -2,12 +2,12 @@
 // broker must respond to what it can decode, close the connection for anything else, and serve other clients meanwhile.
 // `Tests/Compatibility/test_malformed.py` checks the memory of the process.
 
+import Administration
 import Basics
 import Broker
 import Bytes
 import Foundation
 import Records
-import Administration
 import Testing
 import WireProtocol
 

@@ -1,10 +1,10 @@
 // Sends every recorded request of a real cluster to this broker: it must respond in the same version, or close the
 // connection where Kafka does.
 
+import Administration
 import Broker
 import Bytes
 import Foundation
-import Administration
 import Testing
 import WireProtocol
 

@@ -86,7 +86,7 @@ extension AmqpChannel {
     func sendCancels() {
         for tag in exchange(&pendingCancelTags, with: []) where isOpen && consumers[tag] == nil {
             client.send(
-                Frame.method(MethodId(60, methodId: 30), on: number) {
+                Frame.method(.basicCancel, on: number) {
                     $0.write(name: tag)
                     $0.write(bits: true)
                 })
@@ -127,14 +127,13 @@ extension AmqpChannel {
             client.countParked(-entry.message.memoryBytes)
             deliver(entry, to: consumer)
         }
-        parked.forgetRemoved()
     }
 
     private func deliver(_ entry: QueuedMessage, to consumer: Consumer) {
         recordDelivery(
             entry, of: consumer.handle, consumer: consumer.options.id, needsAck: consumer.needsAcknowledgements)
         send(
-            MethodId(60, methodId: 60), message: entry.message,
+            .basicDeliver, message: entry.message,
             properties: properties(of: entry, in: consumer.handle.queue)
         ) {
             $0.write(name: consumer.tag)
@@ -168,7 +167,7 @@ extension AmqpChannel {
     func deliverReply(_ message: Message) {
         guard let replies, client.acceptsReplies else { return }
         lastTag += 1
-        send(MethodId(60, methodId: 60), message: message) {
+        send(.basicDeliver, message: message) {
             $0.write(name: replies.tag)
             writeDeliveryFields(of: message, isRedelivered: false, to: &$0)
         }
@@ -191,13 +190,13 @@ extension AmqpChannel {
             guard let entry = response.entry else {
                 engine.count(.gotNothing)
                 return isOpen
-                    ? client.send(Frame.method(MethodId(60, methodId: 72), on: number) { $0.write(name: "") }) : ()
+                    ? client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") }) : ()
             }
             let handle = engine.handle(of: queue)
             guard isOpen else { return handle.dispose(entry.id, consumer: 0, disposition: .unsent) }
             handle.trackUnacked(entry.ref, consumer: 0)
             recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
-            send(MethodId(60, methodId: 71), message: entry.message, properties: properties(of: entry, in: queue)) {
+            send(.basicGetOk, message: entry.message, properties: properties(of: entry, in: queue)) {
                 writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
                 $0.writeInteger(UInt32(clamping: response.readyCount))
             }

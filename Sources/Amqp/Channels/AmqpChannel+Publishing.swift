@@ -20,7 +20,7 @@ struct RoutedMessage {
 /// Tracks a channel's outstanding publisher confirms.
 struct ConfirmTracker {
     /// One entry per tag, starting at `first`: nil while pending, true once confirmed.
-    private var states: ArraySlice<Bool?> = []
+    private var states: Deque<Bool?> = []
     private var first: UInt64 = 1
     /// Completed publishes whose confirms have not been sent.
     private var due: [(tag: UInt64, isStored: Bool)] = []
@@ -42,9 +42,9 @@ struct ConfirmTracker {
         var joinsLast = false
         for (tag, isStored) in exchange(&due, with: []).sorted(by: { $0.tag < $1.tag }) {
             let isFirst = tag == first
-            states[states.startIndex + Int(tag - first)] = true
+            states[Int(tag - first)] = true
             while states.first == .some(true) {
-                states = states.dropFirst()
+                states.removeFirst()
                 first += 1
             }
             if isFirst, isStored, joinsLast {
@@ -54,7 +54,6 @@ struct ConfirmTracker {
             }
             joinsLast = isFirst && isStored
         }
-        states.forgetRemoved()
         return frames
     }
 }
@@ -96,7 +95,7 @@ extension AmqpChannel {
     func sendConfirms() {
         for (tag, isStored, isMultiple) in confirms.takeDue() where client.has(self) {
             client.send(
-                Frame.method(isStored ? MethodId(60, methodId: 80) : MethodId(60, methodId: 120), on: number) {
+                Frame.method(isStored ? .basicAck : .basicNack, on: number) {
                     $0.writeInteger(tag)
                     $0.write(bits: isMultiple)
                 })
@@ -205,7 +204,7 @@ extension AmqpChannel {
             engine.count(.dropped)
         } else if routed.route.isEmpty {
             engine.count(.returned)
-            send(MethodId(60, methodId: 50), message: message) {
+            send(.basicReturn, message: message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }
             }

@@ -47,7 +47,7 @@ final class AmqpChannel {
     /// Unacked deliveries to consumers, including those with uncommitted acknowledgements.
     var consumerUnackedCount = 0
     /// Deliveries beyond the global prefetch, which leaders cannot enforce because each sees only its own queue.
-    var parked: ArraySlice<(entry: QueuedMessage, consumer: Consumer)> = []
+    var parked: Deque<(entry: QueuedMessage, consumer: Consumer)> = []
     /// Enforces the consumer timeout.
     var consumerTimeoutTimer: (token: TimerToken, time: Instant)?
     /// The queue that an empty name stands for.

@@ -360,7 +360,7 @@ final class AmqpConnectionState {
         engine.definitionMemory.used += AmqpChannel.memoryBytes
         channels[number] = AmqpChannel(number, client: self)
         if parameters.origin != nil { engine.count(.channelOpened) }
-        send(Frame.method(MethodId(20, methodId: 11), on: number) { $0.write(long: []) })
+        send(Frame.method(.channelOpenOk, on: number) { $0.write(long: []) })
     }
 
     /// Closes the channel for a soft error, and the connection for any other.
@@ -411,10 +411,10 @@ final class AmqpConnectionState {
         // Avoid a deadlock: the commits would wait behind this publish, which waits for the memory that their
         // transactions hold.
         for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && engine.messageMemory.isExceeded {
-            fail(channel, error: AmqpChannel.transactionTooLarge.at(MethodId(60, methodId: 40)))
+            fail(channel, error: AmqpChannel.transactionTooLarge.at(.basicPublish))
         }
         if parameters.supportsBlockedNotify {
-            send(Frame.method(MethodId(10, methodId: 60), on: 0) { $0.write(name: reason) })
+            send(Frame.method(.connectionBlocked, on: 0) { $0.write(name: reason) })
         }
         engine.block(self)
     }
@@ -422,7 +422,7 @@ final class AmqpConnectionState {
     func unblock() {
         isBlocked = false
         updateOutput { _ in }
-        if parameters.supportsBlockedNotify { send(Frame.method(MethodId(10, methodId: 61), on: 0)) }
+        if parameters.supportsBlockedNotify { send(Frame.method(.connectionUnblocked, on: 0)) }
         processCommands()
     }
 

@@ -64,7 +64,7 @@ final class QueueAppender {
     }
 
     private unowned let handle: QueueHandle
-    private var waiting: ArraySlice<Item> = []
+    private var waiting: Deque<Item> = []
     private var inFlight: InFlightBatch?
     /// Whether an attempt before the last one may have stored the batch in flight.
     private var earlierAttemptMayBeStored = false
@@ -133,8 +133,7 @@ final class QueueAppender {
             return memoryBytes <= QueueAppender.maxBatchBytes
         }.count
         let items = Array(waiting.prefix(max(1, count)))
-        waiting = waiting.dropFirst(items.count)
-        waiting.forgetRemoved()
+        waiting.removeFirst(items.count)
         return items
     }
 
@@ -178,7 +177,7 @@ final class QueueAppender {
             completeBatch(items, outcome: .stored)
         case .full(let fitting) where !earlierAttemptMayBeStored:
             let fits = Set(fitting)
-            waiting.insert(contentsOf: items.indices.filter(fits.contains).map { items[$0] }, at: waiting.startIndex)
+            for index in items.indices.reversed() where fits.contains(index) { waiting.prepend(items[index]) }
             completeBatch(items.indices.filter { !fits.contains($0) }.map { items[$0] }, outcome: .rejected)
         case .full, .failed: failBatch(items, reason: "its leader refuses them; see the limits of its topic")
         }

@@ -43,7 +43,7 @@ final class QueueHandle {
     /// The leader epoch of the last delivery. That leader has accepted all earlier `unacked`.
     private var deliveryEpoch: LeaderEpoch?
     /// Dispositions not yet confirmed as stored. `storedCount` earlier ones were confirmed in this term.
-    private var unstored: ArraySlice<(id: Int64, Disposition)> = []
+    private var unstored: Deque<(id: Int64, Disposition)> = []
     private var storedCount = 0
     /// Consecutive identical dispositions, batched into one peer message.
     private var dispositionBatch: (ids: [Int64], consumer: Int64, disposition: Disposition)?
@@ -270,8 +270,7 @@ final class QueueHandle {
         case .displaced(let id):
             consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
         case .stored(let count):
-            unstored = unstored.dropFirst(max(0, count - storedCount))
-            unstored.forgetRemoved()
+            unstored.removeFirst(max(0, count - storedCount))
             storedCount = max(storedCount, count)
         }
     }

@@ -57,39 +57,22 @@ protocol QueueStore: AnyObject {
 /// A priority queue of message IDs: highest level first, then lowest ID.
 struct ReadyIndex {
     /// Nonempty binary heaps in ascending level order.
-    private var heaps: [(level: Int, ids: [Int64])] = []
+    private var heaps: [(level: Int, ids: Heap<Int64>)] = []
 
-    var first: Int64? { heaps.last?.ids[0] }
+    var first: Int64? { heaps.last?.ids.min }
 
     mutating func insert(_ id: Int64, level: Int) {
         let index = heaps.firstIndex { $0.level >= level } ?? heaps.count
-        if index == heaps.count || heaps[index].level != level { heaps.insert((level, []), at: index) }
-        heaps[index].ids.append(id)
-        var child = heaps[index].ids.count - 1
-        while child > 0, case let parent = (child - 1) / 2, id < heaps[index].ids[parent] {
-            heaps[index].ids.swapAt(child, parent)
-            child = parent
-        }
+        if index == heaps.count || heaps[index].level != level { heaps.insert((level, Heap()), at: index) }
+        heaps[index].ids.insert(id)
     }
 
     /// Removes ids from the top of each level until one is ready.
     mutating func removeStale(isReady: (Int64) -> Bool) {
         for index in heaps.indices {
-            while let top = heaps[index].ids.first, !isReady(top) { ReadyIndex.removeTop(&heaps[index].ids) }
+            while let top = heaps[index].ids.min, !isReady(top) { heaps[index].ids.popMin() }
         }
-        heaps.removeAll(where: \.ids.isEmpty)
-    }
-
-    private static func removeTop(_ heap: inout [Int64]) {
-        heap.swapAt(0, heap.count - 1)
-        heap.removeLast()
-        var parent = 0
-        while case var child = 2 * parent + 1, child < heap.count {
-            if child + 1 < heap.count, heap[child + 1] < heap[child] { child += 1 }
-            guard heap[child] < heap[parent] else { break }
-            heap.swapAt(child, parent)
-            parent = child
-        }
+        heaps.removeAll { $0.ids.count == 0 }
     }
 }
 

@@ -26,7 +26,7 @@ extension WorkQueue {
         guard !ids.isEmpty else { return }
         traffic.finished.add(ids.count, at: engine.loop.now)
         guard settings.deadLetterExchange == nil else {
-            pendingDeadLetters += ids.map { PendingDeadLetter(id: $0, reason: reason) }
+            pendingDeadLetters.append(contentsOf: ids.map { PendingDeadLetter(id: $0, reason: reason) })
             return
         }
         store.finish(ids, reason: reason)
@@ -34,7 +34,6 @@ extension WorkQueue {
     }
 
     func publishDeadLetters() {
-        defer { pendingDeadLetters.forgetRemoved() }
         for _ in 0..<WorkQueue.messagesPerIteration {
             guard deadLetterBytesInFlight < WorkQueue.maxDeadLetterBytes, let pending = pendingDeadLetters.first else {
                 return
@@ -110,7 +109,7 @@ extension WorkQueue {
             isDeadLetterRetryScheduled = false
             return
         }
-        pendingDeadLetters += due
+        pendingDeadLetters.append(contentsOf: due)
         after(WorkQueue.retryDelay.least + WorkQueue.retryDelay.forEach * due.count) { $0.retryDeadLetters() }
     }
 

@@ -12,7 +12,6 @@ extension WorkQueue {
         while let (call, broker) = requests.first, !broker.isAttached || handle(call, of: broker) {
             requests.removeFirst()
         }
-        requests.forgetRemoved()
     }
 
     /// Returns false if the call must wait.

@@ -53,7 +53,7 @@ final class WorkQueue: QueueLeader {
     /// Calls to apply once the store is open. A nil call means that the broker was dropped.
     private var changes: [(node: NodeId, call: (QueueCall, AttachedBroker)?)] = []
     /// Calls that also wait for brokers to reattach, and run in order.
-    var requests: ArraySlice<(call: QueueCall, guest: AttachedBroker)> = []
+    var requests: Deque<(call: QueueCall, guest: AttachedBroker)> = []
     /// The brokers that have not reattached yet.
     private var awaitedBrokers: Set<NodeId> = []
     private let epoch: LeaderEpoch?
@@ -65,7 +65,7 @@ final class WorkQueue: QueueLeader {
     /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
     var lastBatches: [NodeId: Int64] = [:]
     /// Acquired messages waiting to be dead-lettered.
-    var pendingDeadLetters: ArraySlice<PendingDeadLetter> = []
+    var pendingDeadLetters: Deque<PendingDeadLetter> = []
     var deadLetterBytesInFlight = 0
     /// Dead letters awaiting a retry.
     var failedDeadLetters: [PendingDeadLetter] = []

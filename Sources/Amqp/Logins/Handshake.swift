@@ -54,7 +54,7 @@ struct Handshake {
 
     /// The response to the protocol header.
     static func start(cluster: String, hasCertificate: Bool) -> ByteSlice {
-        Frame.method(MethodId(10, methodId: 10), on: 0) {
+        Frame.method(.connectionStart, on: 0) {
             $0.write([0, 9])
             $0.write(table: [
                 "product": .text("Martlet"), "version": .text(programVersion), "platform": .text("Swift"),
@@ -134,7 +134,7 @@ struct Handshake {
         acceptsClose = false
         parameters.audit = AmqpAudit(log: auditLog, user: user, source: source)
         parameters.isImpersonator = accounts.tags(of: user).contains("impersonator")
-        return Frame.method(MethodId(10, methodId: 30), on: 0) {
+        return Frame.method(.connectionTune, on: 0) {
             $0.writeInteger(Handshake.offer.channels)
             $0.writeInteger(Handshake.offer.frame)
             $0.writeInteger(Handshake.offer.heartbeat)

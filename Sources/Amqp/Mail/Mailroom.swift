@@ -30,7 +30,7 @@ final class PeerTransport {
         let id: NodeId
         var generation: Int64 = 0
         /// Unacknowledged messages. The first has sequence number `sentCount`.
-        var outbox: ArraySlice<PeerMessage> = []
+        var outbox: Deque<PeerMessage> = []
         var sentCount: Int64 = 0
         var receivedCount: Int64 = 0
         /// The peer may not know that the former generation has ended.
@@ -146,8 +146,7 @@ final class PeerTransport {
             if peerGeneration > peer.generation {
                 begin(peerGeneration, with: peer)
             } else if peerGeneration == peer.generation, peerGeneration == generation, count >= peer.sentCount {
-                peer.outbox = peer.outbox.dropFirst(Int(count - peer.sentCount))
-                peer.outbox.forgetRemoved()
+                peer.outbox.removeFirst(Int(count - peer.sentCount))
                 peer.sentCount = count
                 peer.mustAnnounceGeneration = false
             }

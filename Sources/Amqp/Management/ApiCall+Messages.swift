@@ -55,14 +55,14 @@ extension ApiCall {
     {
         if let alarm = engine.alarm { throw ManagementError.unavailable("publishers wait: the broker is \(alarm)") }
         channel.mapError = {
-            $0.method == InternalChannel.commitId
+            $0.method == .txCommit
                 ? AmqpError(
                     .preconditionFailed,
                     explanation: "\(receiver) is full, or cannot store messages now: \($0.explanation)") : $0
         }
         channel.run([InternalChannel.command(.selectTransactions)] + publications + [InternalChannel.command(.commit)])
         { replies in
-            try completion(!replies.contains { $0.id == MethodId(60, methodId: 50) })
+            try completion(!replies.contains { $0.id == .basicReturn })
         }
     }
 
@@ -92,7 +92,7 @@ extension ApiCall {
     ) throws {
         guard found.count < count, weight < ApiCall.maxFetchBytes else { return try completion(found) }
         channel.run([InternalChannel.command(.get(pathParameters[1], needsAcknowledgement: true))]) { [self] replies in
-            guard let reply = replies.first(where: { $0.id == MethodId(60, methodId: 71) }) else {
+            guard let reply = replies.first(where: { $0.id == .basicGetOk }) else {
                 return try completion(found)
             }
             try get(

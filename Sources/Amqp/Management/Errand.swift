@@ -15,7 +15,6 @@ final class InternalChannel {
         var body: [UInt8] = []
     }
 
-    static let commitId = MethodId(90, methodId: 20)
     private static let maxFrame = 128 << 10
 
     /// Rewords a channel error for the API user.
@@ -49,23 +48,23 @@ final class InternalChannel {
         // Only these methods need real IDs, to match their responses and errors.
         let id: MethodId =
             switch kind {
-            case .qos: MethodId(60, methodId: 10)
-            case .closeChannel: MethodId(20, methodId: 40)
-            case .commit: commitId
-            default: MethodId(0, methodId: 0)
+            case .qos: .basicQos
+            case .closeChannel: .channelClose
+            case .commit: .txCommit
+            default: .unspecified
             }
         return Command(channel: 1, method: ClientMethod(id, kind: kind), content: content, byteCount: 0)
     }
 
     /// Runs the commands and reports the broker's replies. A trailing basic.qos marks their end.
     func run(_ commands: [Command], completion: @escaping ([Reply]) throws -> Void) {
-        awaiting = (MethodId(60, methodId: 11), completion)
+        awaiting = (.basicQosOk, completion)
         client?.receive(commands + [InternalChannel.command(.qos(size: 0, count: 0, isGlobal: false))])
     }
 
     /// Calls back once the channel's effects are visible and its unacked messages are requeued.
     func close(completion: @escaping () -> Void) {
-        awaiting = (MethodId(20, methodId: 41), { _ in completion() })
+        awaiting = (.channelCloseOk, { _ in completion() })
         client?.receive([InternalChannel.command(.closeChannel)])
     }
 
@@ -84,7 +83,7 @@ final class InternalChannel {
             client.countSent(output.chunks.reduce(0) { $0 + $1.count })
             guard let (id, completion) = awaiting, let end = replies.firstIndex(where: { $0.id == id }) else { return }
             awaiting = nil
-            try completion(Array(exchange(&replies, with: [])[..<end].filter { $0.id != MethodId(20, methodId: 11) }))
+            try completion(Array(exchange(&replies, with: [])[..<end].filter { $0.id != .channelOpenOk }))
         } catch {
             fail(error)
         }
@@ -97,11 +96,11 @@ final class InternalChannel {
         case .body: replies[replies.count - 1].body += frame.payload.array
         case .method:
             var fields = FieldReader(frame.payload)
-            let id = MethodId(try fields.integer(), methodId: try fields.integer())
-            guard id == MethodId(20, methodId: 40) else { return replies.append(Reply(id: id, fields: fields)) }
+            let id = MethodId(classId: try fields.integer(), methodId: try fields.integer())
+            guard id == .channelClose else { return replies.append(Reply(id: id, fields: fields)) }
             let code = AmqpError.Code(rawValue: try fields.integer())
             let text = try fields.name().description
-            let method = MethodId(try fields.integer(), methodId: try fields.integer())
+            let method = MethodId(classId: try fields.integer(), methodId: try fields.integer())
             throw mapError(
                 AmqpError(code ?? .preconditionFailed, explanation: String(text.drop { $0 != "-" }.dropFirst(2))).at(
                     method))

@@ -28,7 +28,7 @@ final class DelayedMessages {
 
     private unowned let engine: AmqpEngine
     /// Messages accumulating for each exchange that has a batch in flight.
-    private var waiting: [Uuid: ArraySlice<Item>] = [:]
+    private var waiting: [Uuid: Deque<Item>] = [:]
     private var producerId: Int64?
     private var sequence: Int32 = 0
 
@@ -74,7 +74,6 @@ final class DelayedMessages {
             memoryBytes += next.message.memoryBytes + next.wait.count
             waiting[id]?.removeFirst()
         }
-        waiting[id]?.forgetRemoved()
         var builder = RecordBatchBuilder(capacity: memoryBytes)
         sequence = BatchHeader.sequence(sequence, advancedBy: 1)
         builder.producerId = producerId

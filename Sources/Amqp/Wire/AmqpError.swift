@@ -37,7 +37,7 @@ package struct AmqpError: Error, Hashable, Sendable {
     package let code: Code
     let explanation: String
     /// The method at fault; zeros if there is none.
-    var method = MethodId(0, methodId: 0)
+    var method = MethodId.unspecified
 
     init(_ code: Code, explanation: String) {
         self.code = code
@@ -53,16 +53,4 @@ package struct AmqpError: Error, Hashable, Sendable {
         error.method = method
         return error
     }
-}
-
-package struct MethodId: Hashable, Sendable {
-    let classId: UInt16
-    let methodId: UInt16
-
-    init(_ classId: UInt16, methodId: UInt16) {
-        self.classId = classId
-        self.methodId = methodId
-    }
-
-    static let publish = MethodId(60, methodId: 40)
 }

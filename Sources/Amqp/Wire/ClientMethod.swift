@@ -106,7 +106,7 @@ package struct ClientMethod: Sendable {
     /// Reads the payload of a method frame.
     package init(_ payload: ByteSlice) throws(AmqpError) {
         var reader = FieldReader(payload)
-        id = MethodId(try reader.integer(), methodId: try reader.integer())
+        id = MethodId(classId: try reader.integer(), methodId: try reader.integer())
         do throws(AmqpError) {
             let kind: Kind? =
                 switch id.classId {
@@ -237,5 +237,5 @@ package struct ClientMethod: Sendable {
     }
 
     /// The method that responds to this one.
-    var responseId: MethodId { MethodId(id.classId, methodId: id == MethodId(40, methodId: 40) ? 51 : id.methodId + 1) }
+    var responseId: MethodId { MethodId(classId: id.classId, methodId: id == .exchangeUnbind ? 51 : id.methodId + 1) }
 }

@@ -75,16 +75,15 @@ package struct CommandAssembler {
             throw AmqpError(
                 .unexpectedFrame,
                 explanation: "expected content header for class 60, got non content header frame instead"
-            ).at(
-                .publish)
+            ).at(.basicPublish)
         case (_, .body), (_, .dropped):
             throw AmqpError(.unexpectedFrame, explanation: "expected content body, got non content body frame instead")
-                .at(.publish)
+                .at(.basicPublish)
         }
     }
 
     private static let longBody = AmqpError(.frameError, explanation: "a body is longer than its content header says")
-        .at(.publish)
+        .at(.basicPublish)
 
     private mutating func begin(_ publish: Command, header: ByteSlice) throws(AmqpError) -> Command? {
         var reader = FieldReader(header)
@@ -96,8 +95,7 @@ package struct CommandAssembler {
             throw AmqpError(
                 .unexpectedFrame,
                 explanation: "expected content header for class 60, got one for class \(classId) instead"
-            ).at(
-                .publish)
+            ).at(.basicPublish)
         }
         guard size <= CommandAssembler.maxBodyBytes else {
             defer { channels[command.channel] = .dropped(remaining: size) }

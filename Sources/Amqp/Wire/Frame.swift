@@ -41,7 +41,7 @@ package struct Frame {
 
     /// The method that closes a channel, or on channel 0 the connection.
     static func close(_ error: AmqpError, on channel: UInt16) -> ByteSlice {
-        method(channel == 0 ? MethodId(10, methodId: 50) : MethodId(20, methodId: 40), on: channel) {
+        method(channel == 0 ? .connectionClose : .channelClose, on: channel) {
             $0.writeInteger(error.code.rawValue)
             $0.write(name: ShortString(truncating: error.text))
             $0.writeInteger(error.method.classId)

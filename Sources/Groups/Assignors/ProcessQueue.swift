@@ -3,12 +3,22 @@
 // Ties break as in Kafka, so that both brokers assign the same tasks to the same members. In Kafka, the order results
 // from hash table iteration, followed by a binary heap that does not move equal entries.
 
+import Basics
+
 struct ProcessQueue {
-    private var entries: [(process: Int, load: Double)] = []
+    private struct Entry: Comparable {
+        let process: Int
+        let load: Double
 
-    mutating func push(_ process: Int, load: Double) { entries.pushToHeap((process, load)) { $0.load < $1.load } }
+        static func < (left: Entry, right: Entry) -> Bool { left.load < right.load }
+        static func == (left: Entry, right: Entry) -> Bool { left.load == right.load }
+    }
 
-    mutating func pop() -> Int? { entries.popFromHeap { $0.load < $1.load }?.process }
+    private var entries = Heap<Entry>()
+
+    mutating func push(_ process: Int, load: Double) { entries.insert(Entry(process: process, load: load)) }
+
+    mutating func pop() -> Int? { entries.popMin()?.process }
 
     /// Sorts `items` in the iteration order of a Java hash table with this initial capacity. Items in one bucket keep
     /// their order.

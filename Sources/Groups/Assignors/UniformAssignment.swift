@@ -186,17 +186,20 @@ enum UniformAssignment {
 
 /// A binary heap of members, the smallest load first, then the smallest position.
 struct MemberHeap {
-    private var entries: [(load: Int, member: Int)]
+    private struct Entry: Comparable {
+        let load: Int
+        let member: Int
 
-    var first: (load: Int, member: Int)? { entries.first }
-
-    init(_ entries: [(Int, Int)]) {
-        self.entries = entries.map { (load: $0.0, member: $0.1) }
-        // An ascending array is a heap.
-        self.entries.sort { ($0.load, $0.member) < ($1.load, $1.member) }
+        static func < (left: Entry, right: Entry) -> Bool { (left.load, left.member) < (right.load, right.member) }
     }
 
-    mutating func push(_ load: Int, member: Int) { entries.pushToHeap((load, member), by: <) }
+    private var entries: Heap<Entry>
 
-    mutating func pop() -> (load: Int, member: Int)? { entries.popFromHeap(by: <) }
+    var first: (load: Int, member: Int)? { entries.min.map { ($0.load, $0.member) } }
+
+    init(_ entries: [(Int, Int)]) { self.entries = Heap(entries.map(Entry.init)) }
+
+    mutating func push(_ load: Int, member: Int) { entries.insert(Entry(load: load, member: member)) }
+
+    mutating func pop() -> (load: Int, member: Int)? { entries.popMin().map { ($0.load, $0.member) } }
 }

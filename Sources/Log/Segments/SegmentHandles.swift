@@ -4,32 +4,15 @@
 // A segment is listed after it is sealed and synced. Before that its file must stay open: the system reports a failed
 // write only to those who have the file open. No lock is taken while the list's own is held.
 
+import Basics
 import Synchronization
 
 /// The open sealed segments of all logs of a node.
 package final class SegmentHandles: Sendable {
     /// How many segments may be open; each has up to three files mapped.
     package let limit: Int
-    private let listed = Mutex(Listed())
-
-    private struct Listed {
-        /// In the order of opening. Those before `first` are removed already.
-        var segments: [Entry] = []
-        var first = 0
-
-        var count: Int { segments.count - first }
-
-        mutating func takeFirst() -> Entry {
-            defer {
-                first += 1
-                if first > 64, first * 2 > segments.count {
-                    segments.removeFirst(first)
-                    first = 0
-                }
-            }
-            return segments[first]
-        }
-    }
+    /// In the order of opening.
+    private let listed = Mutex(Deque<Entry>())
 
     private struct Entry: Sendable {
         weak var segment: Segment?
@@ -42,14 +25,14 @@ package final class SegmentHandles: Sendable {
 
     /// Adds a segment whose files were opened. If there are too many, closes the one that was unused for longest.
     func add(_ segment: Segment) {
-        listed.withLock { $0.segments.append(Entry(segment: segment)) }
+        listed.withLock { $0.append(Entry(segment: segment)) }
         // A segment that was used since it was added or moved is moved to the end once. Then the first is closed.
         var chances = listed.withLock { $0.count }
         while let oldest = next() {
             guard let segment = oldest.segment else { continue }
             if chances > 0, segment.wasUsed {
                 chances -= 1
-                listed.withLock { $0.segments.append(oldest) }
+                listed.withLock { $0.append(oldest) }
             } else {
                 segment.close()
             }
@@ -64,14 +47,14 @@ package final class SegmentHandles: Sendable {
 
     private func close(_ isDue: (Segment) -> Bool) {
         for _ in 0..<count {
-            guard let entry = listed.withLock({ $0.count > 0 ? $0.takeFirst() : nil }) else { return }
+            guard let entry = listed.withLock({ $0.popFirst() }) else { return }
             guard let segment = entry.segment else { continue }
-            if isDue(segment) { segment.close() } else { listed.withLock { $0.segments.append(entry) } }
+            if isDue(segment) { segment.close() } else { listed.withLock { $0.append(entry) } }
         }
     }
 
     /// Removes and returns the first segment; nil if the list is within its limit.
     private func next() -> Entry? {
-        listed.withLock { listed in listed.count > limit ? listed.takeFirst() : nil }
+        listed.withLock { listed in listed.count > limit ? listed.popFirst() : nil }
     }
 }

@@ -7,9 +7,9 @@
 
 import Basics
 package import Bytes
+import CLinux
 package import Environment
 import Glibc
-import CLinux
 import Synchronization
 
 /// The transport of the real environment.

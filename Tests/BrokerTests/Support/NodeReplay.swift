@@ -1,11 +1,11 @@
 // Replays recorded conversations between nodes with this node. The test plays all others: brokers 2 to 4, controller 2,
 // and controller 5, which joins the quorum. Epochs, offsets and ids in their requests are changed to fit this cluster.
 
+import Administration
 import Basics
 import Broker
 import Bytes
 import Raft
-import Administration
 import WireProtocol
 
 final class NodeReplay {

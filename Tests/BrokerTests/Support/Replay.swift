@@ -1,8 +1,8 @@
 // Replays a recorded conversation with this broker.
 
+import Administration
 import Broker
 import Bytes
-import Administration
 import WireProtocol
 
 struct Replay {
