@@ -77,7 +77,7 @@ check: toolchain ## Run both test levels at full size, then the long simulations
 	@BUILD=quick Tools/scripts/test standard
 	@MARTLET_FULL=1 BUILD=release Tools/scripts/test standard
 	@MARTLET_FULL=1 Tools/scripts/test release
-	@Tools/scripts/full
+	@Tools/scripts/long-tests
 
 .PHONY: lint
 lint: toolchain ## Check the style of Swift, Python and shell code, and the types of the Python tools
@@ -85,7 +85,7 @@ lint: toolchain ## Check the style of Swift, Python and shell code, and the type
 	@Tools/scripts/lint
 
 .PHONY: mutants
-mutants: ## Take each rule of Tests/Mutations away and expect a failing seed
+mutants: ## Take each rule of Tests/Simulation/Mutations away and expect a failing seed
 	@Tools/scripts/mutants
 
 .PHONY: bench

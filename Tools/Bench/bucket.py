@@ -20,7 +20,7 @@ from delays import row
 from measuring import ROOT, ROUNDS, TOOLS, cell, run_load
 from queues import Node
 
-sys.path.append(str(ROOT / "Tests/Compatibility"))
+sys.path.append(str(ROOT / "Tests/System/support"))
 import stores  # noqa: E402
 
 GIGABYTES = float(os.environ.get("GIGABYTES", "5"))

@@ -1,4 +1,4 @@
-"""The log: many partitions, the fsync level, recovery. The slow disk is Tests/Compatibility/disk_faults.c, preloaded."""
+"""The log: many partitions, the fsync level, recovery. The slow disk is Tests/System/support/disk_faults.c, preloaded."""
 import os
 import pathlib
 import shutil
@@ -14,7 +14,7 @@ import urllib.request
 import measuring as bench
 from measuring import row
 
-sys.path.insert(0, str(bench.ROOT / "Tests/Compatibility"))
+sys.path.insert(0, str(bench.ROOT / "Tests/System/support"))
 from disk_faults import FaultyDisk  # noqa: E402
 
 PARTITIONS = int(os.environ.get("PARTITIONS", "10000"))

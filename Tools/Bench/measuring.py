@@ -35,8 +35,8 @@ def build():
     for name, source, flags in [("floor", "floor", []), ("floor-tls", "floor", ["-DWITH_TLS", *tls]),
                                 ("floor-heartbeats", "floor-heartbeats", []), ("load", "load", tls)]:
         subprocess.run(["gcc", "-O2", "-Wall", "-msse4.2" if platform.machine() == "x86_64" else "-march=armv8-a+crc",
-                        "-I", ROOT / "Sources/CLinux/include", "-o", TOOLS / name, ROOT / f"Tools/Bench/{source}.c",
-                        ROOT / "Sources/CLinux/crc32c.c", ROOT / "Sources/CLinux/transfers.c",
+                        "-I", ROOT / "Sources/Base/C/CLinux/include", "-o", TOOLS / name, ROOT / f"Tools/Bench/{source}.c",
+                        ROOT / "Sources/Base/C/CLinux/crc32c.c", ROOT / "Sources/Base/C/CLinux/transfers.c",
                         "-lpthread", *flags], check=True)
     if "MARTLET_BINARY" not in os.environ:
         subprocess.run(["make", "build"], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)

@@ -14,7 +14,7 @@ import time
 import measuring
 from measuring import Server, free_port, rounds, sides, used
 
-sys.path.insert(0, str(measuring.ROOT / "Tests/Compatibility"))
+sys.path.insert(0, str(measuring.ROOT / "Tests/System/support"))
 from quorum_fixtures import Node  # noqa: E402
 
 RECORDS = 64

@@ -3,9 +3,9 @@
 // same value.
 
 import Bytes
+import ClientTelemetry
 import FuzzDriver
-import Telemetry
-import WireProtocol
+import KafkaProtocol
 
 @main
 enum FuzzProtocol {

@@ -6,10 +6,10 @@ import Bytes
 import Environment
 import FuzzDriver
 import Groups
+import KafkaProtocol
 import Log
 import Raft
 import Records
-import WireProtocol
 
 @main
 enum FuzzReplay {

@@ -1,1 +1,1 @@
-../../../Kit/MemoryFiles.swift
+../../../Support/TestKit/MemoryFiles.swift

@@ -1,1 +1,1 @@
-../../../../Sources/Metadata/Storage/MetadataRecords+Log.swift
+../../../../Sources/Cluster/MetadataService/Storage/MetadataRecords+Log.swift

@@ -1,1 +1,1 @@
-../../../../Sources/Metadata/Storage/MetadataSnapshot.swift
+../../../../Sources/Cluster/MetadataService/Storage/MetadataSnapshot.swift

@@ -1,1 +1,1 @@
-../../../../Sources/Metadata/Storage/MetadataStore.swift
+../../../../Sources/Cluster/MetadataService/Storage/MetadataStore.swift

@@ -1,1 +1,1 @@
-../../../../Sources/RecordCommands/Consume/OffsetExpression.swift
+../../../../Sources/App/RecordCommands/Consume/OffsetExpression.swift

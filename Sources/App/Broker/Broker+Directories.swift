@@ -1,0 +1,64 @@
+// Reacts to log directories that fail or are cordoned: reports them to the controller, and stops the node if it cannot
+// run without one.
+
+import Basics
+import ClusterImage
+import Environment
+import Log
+import MetadataService
+import ReplicaManagement
+import Synchronization
+
+extension Broker {
+    /// Begins to watch the log directories. Call it before the node serves.
+    func watchDirectories() {
+        // Coordinators load when a view is published, so delayed leadership requires republishing it.
+        replicas.local.onDelayedLeadership.withLock { $0 = { self.replicas.reapplyImage() } }
+        for directory in replicas.local.directories {
+            directory.health.onFailure { reason in
+                self.node.controllerLoop.post { self.directoryFailed(directory, reason: reason) }
+            }
+        }
+    }
+
+    /// Inside the controller's loop.
+    private func directoryFailed(_ directory: LogDirectory, reason: StorageError) {
+        node.logger.error(
+            "log", message: "log directory is offline", fields: [("folder", directory.path), ("reason", "\(reason)")])
+        if replicas.local.holdsMetadata(directory) || replicas.local.onlineDirectoryIds.isEmpty {
+            return halt(.directoryFailed(directory.path, reason))
+        }
+        replicas.reapplyImage()
+        reportOfflineDirectories()
+    }
+
+    /// Reports the log directories that have failed since the registration to the controller. Inside its loop.
+    func reportOfflineDirectories() {
+        guard node.brokerEpoch >= 0, let lifecycle = withState({ $0.lifecycle })?.value else { return }
+        let offline = Set(replicas.local.directoryIds).subtracting(replicas.local.onlineDirectoryIds).sorted()
+        guard offline != lifecycle.offlineDirectories else { return }
+        lifecycle.offlineDirectories = offline
+        lifecycle.sendHeartbeatNow()
+    }
+
+    /// Reports the log directories that take no new replicas to the controller, if the metadata version supports this
+    /// (KIP-1066). Inside its loop.
+    func reportCordonedDirectories(_ image: ClusterImage) {
+        guard image.knowsCordonedDirectories, let lifecycle = withState({ $0.lifecycle })?.value else { return }
+        let cordoned = replicas.local.directoryIds(named: replicas.dynamicList("cordoned.log.dirs")).sorted()
+        guard cordoned != lifecycle.cordonedDirectories ?? [] else { return }
+        replicas.local.setCordoned(cordoned)
+        lifecycle.cordonedDirectories = cordoned
+        lifecycle.sendHeartbeatNow()
+    }
+
+    /// Stops all activity of a node that cannot run any more. It writes no markers of a clean shutdown.
+    func halt(_ reason: StartFailure) {
+        node.withState { $0.isStopping = true }
+        let isFirst = withState { state in
+            defer { state.hasHalted = true }
+            return !state.hasHalted
+        }
+        if isFirst { onHalt(reason) }
+    }
+}

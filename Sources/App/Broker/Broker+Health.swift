@@ -1,0 +1,87 @@
+// Node metrics and readiness. Readiness depends only on local state; otherwise replicas missing elsewhere would take
+// healthy nodes out of service.
+
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import KafkaApi
+import Listeners
+import Log
+import MetadataService
+package import Monitoring
+import Partitions
+import ReplicaManagement
+
+extension Broker {
+    /// How long a topic's required fsync may be overdue before the node reports not ready.
+    private static let maxSyncDelay: Duration = .seconds(30)
+
+    /// Calls `completion`, on any thread, with the reason why clients should not use this node now; nil if they can.
+    package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
+        if node.isStopping { return completion("the node stops") }
+        guard listeners.isServing, let metadata = node.metadata else {
+            return completion("the node starts: it has opened its logs, and waits for the controller")
+        }
+        if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
+        metadata.confinement.post {
+            completion(
+                metadata.value.status.isCurrent ? nil : "the node does not reach the leader of the metadata quorum")
+        }
+    }
+
+    /// Certificate problems that will block clients unless an operator intervenes.
+    package var warnings: [String] { networks.encrypted.compactMap { $0.warning(at: node.wallClock) } }
+
+    func logWarnings() {
+        for warning in warnings {
+            node.logger.warning("broker", message: "\(warning); replace it, and send SIGHUP", bypassRateLimit: true)
+        }
+    }
+
+    /// Calls `completion` on the pool with the state that metrics read.
+    package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) {
+        server.collectMetrics(completion)
+    }
+
+    private var registrationProblem: String? {
+        guard node.configuration.isBroker else { return nil }
+        guard image.isUnfenced(node.nodeId) else { return "the controller has fenced this broker" }
+        return node.environment.clock.now < node.sessionEnd
+            ? nil : "the node does not reach the controller, or its metadata is behind"
+    }
+
+    /// A rolling restart stops the next node when this one is ready, so each replica must have rejoined the ISR first.
+    private var catchUpProblem: String? {
+        let count = withState { $0.replicasCatchingUp?.count ?? 0 }
+        return count == 0
+            ? nil : "the node is catching up: \(count) of its replicas \(count == 1 ? "is" : "are") not in sync yet"
+    }
+
+    /// Tracks the replicas that have not been in the ISR since the start. A replica that falls behind later does not
+    /// count, because load would otherwise take all nodes out of service together.
+    func trackCatchUp() {
+        let known = withState { $0.replicasCatchingUp }
+        guard known?.isEmpty != true, case let view = replicas.view, view.image.isUnfenced(node.nodeId),
+            view.image.brokers[node.nodeId]?.epoch == node.brokerEpoch
+        else { return }
+        let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, partition: $0.id.partition) }).filter {
+            id in
+            guard let topic = view.topic(id.topicId), let partition = topic.image.partitions[id.partition],
+                topic.replicas[id.partition]?.directory.isOffline == false
+            else { return false }
+            return partition.leader != .none && !partition.inSync.contains(node.nodeId)
+                && !partition.adding.contains(node.nodeId)
+        }
+        withState { $0.replicasCatchingUp = behind }
+    }
+
+    private var storageProblem: String? {
+        if let full = replicas.local.directories.first(where: \.health.isRejecting) {
+            return "the disk of \(full.path) is full: producers are refused"
+        }
+        let now = node.environment.clock.now
+        let overdue = replicas.view.replicas.first { now - ($0.syncDueAt ?? now) > Broker.maxSyncDelay }
+        return overdue.map { "the disk does not sync: records of \($0.id) wait for it" }
+    }
+}

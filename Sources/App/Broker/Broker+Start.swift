@@ -1,0 +1,286 @@
+// Starts a node: opens the log directories, loads the metadata, opens the logs, listens, joins the quorum, registers,
+// serves clients. A stop during the start waits for its end (`Broker+Stop`).
+
+import Acl
+import Amqp
+import Authorization
+import Basics
+import ClusterImage
+package import Configuration
+import Controller
+package import Environment
+import KafkaAdminApi
+import KafkaApi
+import KafkaProtocol
+import Listeners
+package import Log
+package import MetadataService
+import Peers
+import Records
+import ReplicaManagement
+import Security
+
+extension Broker {
+    /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or
+    /// when the start has failed. Blocks while the logs are opened, so call it before the loops have other work.
+    /// `onOpen` runs on loop 0 before the node listens, and perhaps before this function returns. `onHalt` runs if the
+    /// node cannot continue later: end the process then, without `stop`.
+    @discardableResult
+    package static func start(
+        _ environment: Environment, configuration: NodeConfiguration, logger: Logger,
+        progress: RecoveryProgress = RecoveryProgress(), bucket: any Bucket = NoBucket(),
+        onOpen: @escaping @Sendable (Broker) -> Void = { _ in }, onHalt: @escaping @Sendable (StartFailure) -> Void,
+        completion: @escaping @Sendable (StartFailure?) -> Void
+    ) throws(StartFailure) -> Broker {
+        for warning in configuration.warnings { logger.warning("configuration", message: warning) }
+        let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
+        let opened = try OpenedDirectories(environment, node: configuration, logger: logger, progress: progress)
+        let auditFile = AuditFile(environment, configuration: configuration, logger: logger)
+        let isAudited = !(configuration["martlet.audit.log"] ?? "").isEmpty
+        let audit = AuditLog(isConfigured: isAudited, clock: environment.clock) { [logger] line in
+            if let auditFile { auditFile.write(line) } else { logger.write(line) }
+        }
+        networks.apply(opened.metadata.controller.image, isStart: true)
+        let node = NodeContext(
+            environment: environment, configuration: configuration, identity: opened.identity, logger: logger,
+            audit: audit, access: NodeAccess(configuration, audit: audit, clock: environment.clock), security: networks)
+        let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
+        let listeners = Listeners(replicas)
+        let server = Server(
+            replicas, listeners: listeners, apis: .complete, saslRules: try logins(node, replicas: replicas),
+            bucket: bucket)
+        let broker = Broker(
+            node: node, replicas: replicas, listeners: listeners, server: server, networks: networks,
+            auditFile: auditFile,
+            onHalt: onHalt)
+        broker.watchDirectories()
+        let starting = Handover(opened.metadata)
+        server.makeShards(configureQueueLoop: AmqpServer.install) {
+            onOpen(broker)
+            broker.startMetadata(starting.take()) { failure in
+                completion(failure)
+                broker.finishStart()
+            }
+        }
+        return broker
+    }
+
+    /// Returns the authentication rules for each SASL listener.
+    private static func logins(
+        _ node: NodeContext, replicas: ReplicaService
+    ) throws(StartFailure) -> [String: SaslListenerSettings] {
+        var logins: [String: SaslListenerSettings] = [:]
+        for listener in node.configuration.listeners where node.configuration.saslListeners.contains(listener.name) {
+            do throws(SecurityError) {
+                logins[listener.name] = try SaslListenerSettings(node, replicas: replicas, listener: listener.name)
+            } catch {
+                throw .refused("the listener \(listener.name) cannot have logins: \(error)")
+            }
+        }
+        return logins
+    }
+
+    /// Joins the quorum and registers the node. Inside the controller's loop, once all shards exist.
+    private func startMetadata(_ metadata: LoadedMetadata, completion: @escaping @Sendable (StartFailure?) -> Void) {
+        let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
+        do {
+            endpoints = try server.listen()
+            try AmqpServer.start(replicas, listeners: listeners, queues: server.queueGroups)
+        } catch {
+            return completion(error)
+        }
+        let loop = node.controllerLoop
+        let driver = makeMetadataDriver(for: metadata)
+        let controllerClient = ControllerClient(driver: driver, peers: driver.peers, random: node.environment.random)
+        let lifecycle = NodeLifecycle(
+            controllerClient: controllerClient, loop: loop, node: node.configuration,
+            description: makeRegistrationInfo(endpoints),
+            logger: node.logger)
+        lifecycle.onEpoch = { [node] epoch in node.withState { $0.brokerEpoch = epoch } }
+        lifecycle.onSession = { [node] end in node.withState { $0.sessionEnd = end } }
+        lifecycle.replicaLimit = { [replicas] in replicas.local.limit }
+        node.withState { state in
+            state.metadata = Confined(driver, to: loop)
+            state.controllerClient = Confined(controllerClient, to: loop)
+        }
+        withState { state in
+            state.lifecycle = Confined(lifecycle, to: loop)
+            state.membership = Confined(QuorumMembership(driver: driver, controllerClient: controllerClient), to: loop)
+            state.versionDetector = Confined(NodeVersionDetector(node, driver: driver), to: loop)
+        }
+        replicas.connect(controllerClient)
+        lifecycle.start { result in
+            switch result {
+            case .success(let epoch): self.startServing(epoch, completion: completion)
+            case .failure(let failure): completion(failure)
+            }
+        }
+        driver.start()
+        listeners.serve(clients: false)
+        // `stop` may have been called before there was a start to abort.
+        abortStart()
+    }
+
+    private func makeMetadataDriver(for metadata: LoadedMetadata) -> MetadataDriver {
+        let snapshots = SnapshotWriter(
+            loop: node.controllerLoop, environment: node.environment, loaded: metadata, node: node.configuration,
+            logger: node.logger)
+        let callbacks = MetadataDriver.Callbacks(
+            publish: { image, touched, done in
+                self.replicas.publish(image, touched: touched) {
+                    self.updateKraftVersion()
+                    done()
+                    let (lifecycle, membership) = self.withState { ($0.lifecycle, $0.membership) }
+                    self.reportCordonedDirectories(image)
+                    self.networks.apply(image)
+                    self.withState { $0.versionDetector }?.value.apply(image)
+                    self.updateBalance(image)
+                    self.trackCatchUp()
+                    lifecycle?.value.imageVisible(image)
+                    membership?.value.updateVoterSet()
+                }
+            },
+            controllerChanged: { leader, isActive in
+                self.node.withState { state in
+                    state.isActiveController = isActive
+                    state.quorumLeader = leader
+                }
+                self.node.controllerClient?.value.controllerChanged()
+                self.withState { $0.membership }?.value.updateVoterSet()
+            },
+            failed: { failure in self.metadataFailed(failure) },
+            checkpoint: { () throws(StorageError) in try self.replicas.local.writeMetadataCheckpoints() },
+            replicaLimit: { self.replicas.local.limit })
+        return MetadataDriver(
+            loop: node.controllerLoop, environment: node.environment, node: node.configuration, loaded: metadata,
+            snapshots: snapshots,
+            peers: NodePeers(
+                on: node.controllerLoop,
+                network: node.network(of: node.configuration.controllerListenerNames.first ?? ""),
+                clientId: "node-\(node.nodeId)"),
+            senderInfo: QuorumSenderInfo(
+                clusterId: node.identity.clusterId, endpoints: node.configuration.ownQuorumEndpoints,
+                maxFetchBytes: node.configuration.int("controller.quorum.fetch.max.bytes"),
+                maxSnapshotBytes: node.configuration.int("controller.quorum.fetch.snapshot.max.bytes")),
+            incarnation: replicas.local.incarnation, logger: node.logger, access: node.access,
+            forwarded: ApiTable.complete.forwarded,
+            callbacks: callbacks)
+    }
+
+    /// Logs that the access rules in the metadata have no effect, as when a node with an authorizer is started again
+    /// without one.
+    func logUnenforcedAcls(_ image: ClusterImage) {
+        guard node.access == nil, !image.accessRules.isEmpty else { return }
+        node.logger.warning(
+            "broker",
+            message:
+                "access rules exist and are not in force: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            fields: [("rules", "\(image.accessRules.count)")], bypassRateLimit: true)
+    }
+
+    /// Logs features and configuration keys in the metadata that this release does not know. They stay in the metadata
+    /// and have no effect.
+    func logUnknownFeatures(_ image: ClusterImage) {
+        let known = Set(SupportedFeatures.all.map(\.name))
+        for (name, level) in image.features.sorted(by: { $0.key < $1.key }) where !known.contains(name) {
+            node.logger.warning(
+                "metadata", message: "ignored a feature of the cluster that this release does not know",
+                fields: [("feature", name), ("level", "\(level)")],
+                bypassRateLimit: true)
+        }
+        let unknown = image.configurations.flatMap { resource, values in
+            resource.kind == .topic ? values.keys.filter { KeyTable.topic[$0] == nil }.map { (resource.name, $0) } : []
+        }
+        for (topic, key) in unknown.sorted(by: <) {
+            node.logger.warning(
+                "metadata", message: "ignored a topic configuration that this release does not know",
+                fields: [("topic", topic), ("key", key)],
+                bypassRateLimit: true)
+        }
+    }
+
+    /// Records the level of kraft.version that clients learn.
+    private func updateKraftVersion() {
+        guard let level = node.metadata?.value.kraftVersion else { return }
+        node.withState { $0.kraftVersion = level }
+    }
+
+    /// Ends the start or the running node, since neither works without the metadata log.
+    private func metadataFailed(_ failure: MetadataFailure) {
+        node.logger.error(
+            "metadata", message: "the metadata log has failed; the node stops", fields: [("reason", "\(failure)")])
+        let isStarting = withState { $0.lifecycle }?.value.fail(.metadata(failure)) ?? false
+        if !isStarting, !node.isStopping { halt(.metadata(failure)) }
+    }
+
+    private func makeRegistrationInfo(_ endpoints: [RegisterBrokerRecord.BrokerEndpoint])
+        -> NodeLifecycle.RegistrationInfo
+    {
+        let own = node.configuration.controllerEndpoint
+        return NodeLifecycle.RegistrationInfo(
+            id: node.nodeId, clusterId: node.identity.clusterId, incarnation: replicas.local.incarnation,
+            endpoints: endpoints.map { BrokerRegistrationRequest.Listener($0) },
+            rack: node.configuration["broker.rack"],
+            directories: replicas.local.onlineDirectoryIds,
+            previousEpoch: replicas.local.claimedEpoch(),
+            controllerEndpoints: [
+                ControllerRegistrationRequest.Listener(
+                    name: own?.name ?? "CONTROLLER", host: own?.host ?? "127.0.0.1",
+                    port: own?.port ?? OpenedDirectories.unboundControllerPort, securityProtocol: own?.protocolId ?? 0)
+            ])
+    }
+
+    /// Begins to serve clients. `epoch` is the broker epoch, -1 on a node without a broker.
+    private func startServing(_ epoch: Int64, completion: @escaping @Sendable (StartFailure?) -> Void) {
+        node.withState { $0.brokerEpoch = epoch }
+        listeners.serve(clients: true)
+        reportOfflineDirectories()
+        logUnknownFeatures(image)
+        logUnenforcedAcls(image)
+        startPeriodicTasks()
+        // Run `completion` after the current event-loop iteration.
+        node.controllerLoop.post { completion(nil) }
+    }
+
+    /// Closes idle connections and returns unused memory to the operating system.
+    private func freeUnused() {
+        listeners.closeIdle()
+        let returnFreedMemory = node.environment.returnFreedMemory
+        node.environment.pool.run {
+            CompressionType.freeUnneededContexts()
+            returnFreedMemory()
+        }
+    }
+
+    private func logOpenPorts() {
+        for port in listeners.openPorts {
+            let report = PortReport(port, of: replicas)
+            let fields = [("service", port.service.rawValue), ("port", "\(port.address)")]
+            node.logger.info(
+                "broker", message: "port \(port.address) is open",
+                fields: [fields[0], ("tls", "\(report.isEncrypted)"), ("access", report.access)])
+            guard let problem = report.problem else { continue }
+            if problem.needsDecision {
+                node.logger.error(
+                    "broker", message: "\(problem.text); \(problem.remedy)", fields: fields, bypassRateLimit: true)
+            } else {
+                node.logger.warning(
+                    "broker", message: "\(problem.text); \(problem.remedy)", fields: fields, bypassRateLimit: true)
+            }
+        }
+    }
+
+    private func startPeriodicTasks() {
+        logOpenPorts()
+        let open = addresses.map(\.description).joined(separator: ",")
+        node.logger.info(
+            "broker", message: "started",
+            fields: [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", open)])
+        logWarnings()
+        if !networks.encrypted.isEmpty { node.every(.seconds(86_400)) { self.logWarnings() } }
+        replicas.start()
+        node.every(Listeners.idleCheckInterval) { self.freeUnused() }
+        node.metadata?.value.startElections(of: node)
+        node.metadata?.value.startTokenExpiry(of: node)
+    }
+}

@@ -1,0 +1,141 @@
+// Graceful shutdown: moves leadership away, finishes in-flight requests, closes the logs and writes clean-shutdown
+// markers. A stop requested during startup is deferred until startup ends.
+
+import Basics
+import Environment
+import KafkaApi
+import Listeners
+import Log
+package import MetadataService
+import Peers
+import Raft
+import ReplicaManagement
+import ShareGroups
+
+extension Broker {
+    /// Stops the node; `completion` runs on loop 0 when all data is on disk. Only the first call has an effect.
+    package func stop(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
+        let isStarting = withState { state in
+            guard case .running(let stop) = state.start else { return false }
+            if stop == nil { state.start = .running(stop: { self.startControlledShutdown(completion) }) }
+            return true
+        }
+        guard isStarting else { return startControlledShutdown(completion) }
+        node.controllerLoop.post { self.abortStart() }
+    }
+
+    /// Ends a start that waits for a quorum or for free space, if `stop` was called. Inside the controller's loop.
+    func abortStart() {
+        let (lifecycle, start) = withState { ($0.lifecycle, $0.start) }
+        if case .running(.some) = start { lifecycle?.value.fail(.stopped) }
+    }
+
+    /// The start has succeeded or failed; runs the stop that waited for its end.
+    func finishStart() {
+        let start = withState { state in
+            defer { state.start = .complete }
+            return state.start
+        }
+        if case .running(let stop?) = start { stop() }
+    }
+
+    /// Other brokers become leaders while this node still serves, so that clients learn of them here.
+    private func startControlledShutdown(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
+        let wasStopping = node.withState { state in
+            defer { state.isStopping = true }
+            return state.isStopping
+        }
+        guard !wasStopping else { return }
+        node.controllerLoop.post {
+            guard let lifecycle = self.withState({ $0.lifecycle })?.value else { return self.stopServing(completion) }
+            self.prepareQueueHandover { lifecycle.shutDown { self.stopServing(completion) } }
+        }
+    }
+
+    /// Lets AMQP queues store which messages they have delivered. If that takes too long, a few more are marked as
+    /// redelivered.
+    private func prepareQueueHandover(completion: @escaping () -> Void) {
+        guard listeners.isServing else { return completion() }
+        let loop = node.controllerLoop
+        var pending: (() -> Void)? = completion
+        _ = loop.schedule(at: loop.now + .seconds(3)) { pending.take()?() }
+        let finish = Confined({ pending.take()?() ?? () }, to: loop)
+        let queues = server.queueGroups
+        queues.confinement.post {
+            let done = { loop.post { finish.value() } }
+            if let amqp = queues.value.queueFrontend { amqp.prepareHandover(done) } else { done() }
+        }
+    }
+
+    private func stopServing(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
+        server.close { self.close(completion) }
+    }
+
+    private func close(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
+        guard let driver = node.metadata?.value, let controllerClient = node.controllerClient?.value else {
+            return completion(nil)
+        }
+        leaveQuorum(driver) {
+            driver.stopBackground()
+            controllerClient.close()
+            self.replicas.close()
+            driver.peers.close()
+            self.closeLogs(Confined(driver, to: self.node.controllerLoop), completion: completion)
+        }
+    }
+
+    /// The leader of a quorum with other voters resigns, so that they need not wait for an election timeout.
+    private func leaveQuorum(_ driver: MetadataDriver, completion: @escaping () -> Void) {
+        guard driver.isActive, driver.quorum.voters.voters.count > 1 else { return completion() }
+        driver.resign(completion)
+    }
+
+    private func closeLogs(
+        _ driver: Confined<MetadataDriver>, completion: @escaping @Sendable (StartFailure?) -> Void
+    ) {
+        let loop = node.controllerLoop
+        node.environment.pool.run {
+            let logs = self.failure { () throws(StorageError) in try self.replicas.local.closeLogs() }
+            loop.post {
+                let metadata = self.failure { () throws(StorageError) in try driver.value.close() }
+                var failures = [logs, metadata].compactMap(\.self)
+                if failures.isEmpty {
+                    let marker = self.failure { () throws(StorageError) in
+                        // Without a new registration, the former epoch is still valid.
+                        let epoch = self.brokerEpoch
+                        try self.replicas.local.writeCleanShutdownMarkers(
+                            brokerEpoch: epoch >= 0 ? epoch : self.replicas.local.previousBrokerEpoch)
+                    }
+                    failures = [marker].compactMap(\.self)
+                }
+                self.finishStop(failures, completion: completion)
+            }
+        }
+    }
+
+    private func failure(_ body: () throws(StorageError) -> Void) -> StorageError? {
+        do throws(StorageError) {
+            try body()
+            return nil
+        } catch {
+            return error
+        }
+    }
+
+    /// Reports the end of the stop. A full disk is only a warning: all records are on disk, but the next start has to
+    /// check the logs.
+    private func finishStop(_ failures: [StorageError], completion: (StartFailure?) -> Void) {
+        if let failure = failures.first(where: { !$0.isOutOfResources }) { return completion(.storage(failure)) }
+        let field = ("node", "\(node.nodeId)")
+        if let failure = failures.first {
+            node.logger.warning(
+                "broker",
+                message:
+                    "stopped, but the disk is too full for the markers of a clean shutdown: the next start checks the logs as after a crash",
+                fields: [field, ("reason", "\(failure)")])
+        } else {
+            node.logger.info("broker", message: "stopped", fields: [field])
+        }
+        completion(nil)
+    }
+}

@@ -1,0 +1,110 @@
+// A Martlet node: wires together the metadata service, the replicas and the server. All I/O goes through `Environment`,
+// so the simulator runs the same code.
+//
+// Startup loads the metadata and logs, opens the listeners, joins the quorum, registers and then serves clients.
+// Stopping performs a controlled shutdown, finishes in-flight requests and closes the logs. A stop requested during
+// startup runs when startup ends.
+//
+// A mutex guards the mutable state; start and stop complete on loop 0. If the metadata log or an essential log
+// directory fails, the node calls `onHalt` and writes no clean-shutdown markers.
+
+package import Amqp
+package import Basics
+package import ClusterImage
+import Configuration
+package import Environment
+import KafkaApi
+package import Listeners
+package import Log
+import MetadataService
+package import Partitions
+package import ReplicaManagement
+package import Security
+import Synchronization
+
+/// A running node. Thread-safe unless noted otherwise.
+package final class Broker: Sendable {
+    let node: NodeContext
+    package let replicas: ReplicaService
+    let listeners: Listeners
+    let server: Server
+    let networks: ListenerNetworks
+    private let auditFile: AuditFile?
+    /// Called once, on any thread, when the node cannot continue: its process must end.
+    let onHalt: @Sendable (StartFailure) -> Void
+    private let state = Mutex(State())
+
+    struct State: Sendable {
+        var lifecycle: Confined<NodeLifecycle>?
+        var membership: Confined<QuorumMembership>?
+        var versionDetector: Confined<NodeVersionDetector>?
+        /// Replicas that have not been in sync since the start; nil until the broker is unfenced.
+        var replicasCatchingUp: [TopicIdPartition]?
+        var loadReporter: Confined<LoadReporter>?
+        var start = Start.running()
+        var hasHalted = false
+    }
+
+    /// Progress of `Broker.start`.
+    enum Start: Sendable {
+        /// `stop` is set if `Broker.stop` was called meanwhile, and runs at the end of the start.
+        case running(stop: (@Sendable () -> Void)? = nil)
+        case complete
+    }
+
+    init(
+        node: NodeContext, replicas: ReplicaService, listeners: Listeners, server: Server, networks: ListenerNetworks,
+        auditFile: AuditFile?,
+        onHalt: @escaping @Sendable (StartFailure) -> Void
+    ) {
+        self.networks = networks
+        self.auditFile = auditFile
+        self.node = node
+        self.replicas = replicas
+        self.listeners = listeners
+        self.server = server
+        self.onHalt = onHalt
+    }
+
+    func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
+
+    /// Reloads the certificates and reopens the audit log. Blocks on file I/O.
+    package func reloadFiles() {
+        auditFile?.reopen()
+        networks.reloadCertificates()
+    }
+
+    // MARK: For tools and tests
+
+    package var brokerEpoch: Int64 { node.brokerEpoch }
+    /// Whether this node has the active controller.
+    package var isActiveController: Bool { node.isActiveController }
+    /// The newest committed image. All loops have it or get it soon.
+    package var image: ClusterImage { replicas.image }
+    /// Addresses of the open listeners, with their real ports.
+    package var addresses: [SocketAddress] { server.addresses }
+    /// The address of an open listener for clients, with its real port.
+    package func address(of listener: String) -> SocketAddress? {
+        let listeners = node.configuration.brokerListeners
+        let open = addresses.suffix(listeners.count)
+        guard open.count == listeners.count else { return nil }
+        return zip(listeners, open).first { $0.0.name == listener }?.1
+    }
+    /// What a client in this process needs for an encrypted listener; nil if it is not encrypted. Reads the
+    /// certificates.
+    package func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
+        try networks.clientEncryption(of: listener)
+    }
+    /// Nil until the node serves clients.
+    package var amqp: AmqpServer? { listeners.isServing ? AmqpServer(replicas, queues: server.queueGroups) : nil }
+
+    /// Adds an HTTP listener to the table of open ports.
+    package func register(_ port: OpenPort) { listeners.register(port) }
+
+    package var nodeId: NodeId { node.nodeId }
+    /// The replicas of this node, sorted.
+    package var partitions: [Partition] { replicas.partitions }
+    package var replicaStatus: [ReplicaStatus] { replicas.replicaStatus }
+    /// The log of the cluster's metadata.
+    package var metadataLog: PartitionLog { replicas.metadataLog }
+}

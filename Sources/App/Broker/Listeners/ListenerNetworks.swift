@@ -1,0 +1,255 @@
+// TLS and SASL transports for the listeners, built from the `ssl.*` and `sasl.*` settings. SIGHUP and AlterConfigs
+// (KIP-226) reload certificates, for new connections only.
+
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import MetadataService
+import Security
+import Synchronization
+
+/// Thread-safe.
+final class ListenerNetworks: ListenerSecurity {
+    private struct Contexts: Sendable {
+        /// Nil for the listener of other nodes' controllers.
+        var server: TlsContext?
+        var client: TlsContext
+    }
+
+    private struct State: Sendable {
+        var contexts: [String: Contexts] = [:]
+        /// Dynamic overrides of the settings selected by `ListenerKey.isStore`.
+        var changes: [String: String] = [:]
+        var failureCounts: [String: Int] = [:]
+    }
+
+    /// Shared with the connections, which count their failures.
+    private final class SharedState: Sendable {
+        let value = Mutex(State())
+    }
+
+    private let environment: Environment
+    private let node: NodeConfiguration
+    private let logger: Logger
+    private let state: SharedState
+    /// By the name of the listener.
+    private let secure: [String: SecureNetwork]
+    let networks: [String: any Network]
+    /// One thread at a time reads certificates, so that the last one to do so has the newest settings.
+    private let reloadLock = Mutex(())
+
+    init(_ environment: Environment, node: NodeConfiguration, logger: Logger) throws(StartFailure) {
+        self.environment = environment
+        self.node = node
+        self.logger = logger
+        let state = SharedState()
+        self.state = state
+        var secure: [String: SecureNetwork] = [:]
+        for listener in node.encryptedListeners {
+            do throws(SecurityError) {
+                let contexts = try ListenerNetworks.load(environment, node: node, listener: listener, changes: [:])
+                state.value.withLock { $0.contexts[listener] = contexts }
+                secure[listener] = SecureNetwork(
+                    environment.network, server: contexts.server, client: contexts.client,
+                    identify: try ListenerNetworks.identification(node, listener: listener)
+                ) { peer, reason in
+                    state.value.withLock { $0.failureCounts[listener, default: 0] += 1 }
+                    logger.warning(
+                        "connection", message: "a client could not begin an encrypted connection",
+                        fields: [("listener", listener), ("peer", peer.host), ("reason", "\(reason)")],
+                        atMostEvery: .seconds(10))
+                }
+            } catch {
+                throw .refused("the listener \(listener) cannot have TLS: \(error)")
+            }
+        }
+        self.secure = secure
+        networks = try ListenerNetworks.withAuthentication(secure, environment: environment, node: node)
+    }
+
+    private static func withAuthentication(
+        _ secure: [String: SecureNetwork], environment: Environment, node: NodeConfiguration
+    ) throws(StartFailure) -> [String: any Network] {
+        var networks: [String: any Network] = secure
+        for listener in node.saslListeners {
+            do throws(SecurityError) {
+                guard let account = try SaslAccount(environment, node: node, listener: listener) else { continue }
+                networks[listener] = SaslNetwork(secure[listener] ?? environment.network, account: account)
+            } catch {
+                throw .refused("this node cannot log in at the listener \(listener) of others: \(error)")
+            }
+        }
+        return networks
+    }
+
+    /// Maps client certificates to principals. SASL listeners ignore the certificate's identity.
+    private static func identification(_ node: NodeConfiguration, listener: String) throws(SecurityError)
+        -> CertificatePrincipalMapper
+    {
+        if node.saslListeners.contains(listener) { return { _ in .anonymous } }
+        let given = node.value("ssl.principal.mapping.rules", for: listener)
+        let rules: PrincipalRules
+        do throws(SecurityError) {
+            rules = try PrincipalRules(given?.value ?? "DEFAULT")
+        } catch {
+            throw SecurityError("\(given?.name ?? ""): \(error)")
+        }
+        return { (subject) throws(SecurityError) in
+            try Principal(checked: try rules.user(for: try CertificateName.text(subject)))
+        }
+    }
+
+    private static func load(
+        _ environment: Environment, node: NodeConfiguration, listener: String, changes: [String: String]
+    ) throws(SecurityError) -> Contexts {
+        let settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
+        let listens = (node.listeners + node.amqpListeners).contains { $0.name == listener }
+        return Contexts(
+            server: listens ? try TlsContext(settings, isServer: true) : nil,
+            client: try TlsContext(settings, isServer: false))
+    }
+
+    /// What a client in this process needs to connect to `listener`. Without a trust store it trusts the listener's own
+    /// certificate alone.
+    func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
+        guard secure[listener] != nil else { return nil }
+        let changes = state.value.withLock { $0.changes }
+        var settings = try TlsSettings(node, listener: listener, changes: changes, files: environment.fileSystem)
+        if settings.trusted == nil {
+            settings.trusted = settings.identity
+            settings.checksHostName = false
+        }
+        return try TlsContext(settings, isServer: false)
+    }
+
+    var encrypted: [EncryptedListener] {
+        state.value.withLock { state in
+            state.contexts.compactMap { name, contexts in
+                contexts.server?.certificate.map {
+                    EncryptedListener(
+                        name: name, expiresAt: $0.expiresAt, failureCount: state.failureCounts[name, default: 0])
+                }
+            }
+        }.sorted { $0.name < $1.name }
+    }
+
+    // MARK: New certificates
+
+    func reloadCertificates() {
+        reloadLock.withLock { _ in
+            for listener in secure.keys.sorted() { replace(listener, skipsChecks: true) }
+        }
+    }
+
+    /// Applies this node's dynamic certificate settings. `isStart` means that it accepts no connections yet.
+    func apply(_ image: ClusterImage, isStart: Bool = false) {
+        let changes = image.configuration(.broker, name: String(node.nodeId)).filter { ListenerKey.isStore($0.key) }
+        let before = state.value.withLock { state in
+            defer { state.changes = changes }
+            return state.changes
+        }
+        let changed = Set(before.keys).union(changes.keys).filter { before[$0] != changes[$0] }
+        let listeners = Set(changed.compactMap { ListenerKey($0)?.listener }).intersection(secure.keys).sorted()
+        guard !listeners.isEmpty else { return }
+        guard !isStart else { return listeners.forEach { replace($0, skipsChecks: true) } }
+        environment.pool.run {
+            self.reloadLock.withLock { _ in listeners.forEach { self.replace($0, skipsChecks: false) } }
+        }
+    }
+
+    /// Reads the certificates of a listener. If they cannot be used, the former ones stay. Without `skipsChecks` they
+    /// must also pass `validateReplacement`.
+    private func replace(_ listener: String, skipsChecks: Bool) {
+        let (before, changes) = state.value.withLock { ($0.contexts[listener], $0.changes) }
+        do throws(SecurityError) {
+            let next = try ListenerNetworks.load(environment, node: node, listener: listener, changes: changes)
+            if !skipsChecks, let before { try validateReplacement(next, after: before, listener: listener) }
+            state.value.withLock { $0.contexts[listener] = next }
+            secure[listener]?.replace(server: next.server, client: next.client)
+            logger.info("broker", message: "read the certificates again", fields: [("listener", listener)])
+        } catch {
+            logger.error(
+                "broker", message: "cannot read the certificates again; the former ones stay in use",
+                fields: [("listener", listener), ("reason", "\(error)")])
+        }
+    }
+
+    func rejection(of settings: [String: String]) -> String? {
+        for listener in Set(settings.keys.compactMap { ListenerKey($0)?.listener }).union(secure.keys).sorted() {
+            guard let before = state.value.withLock({ $0.contexts[listener] }) else {
+                let key = settings.keys.sorted().first { ListenerKey($0)?.listener == listener } ?? listener
+                return "\(key): \(listener) is no listener of this broker with TLS"
+            }
+            do throws(SecurityError) {
+                try validateReplacement(
+                    try ListenerNetworks.load(environment, node: node, listener: listener, changes: settings),
+                    after: before, listener: listener)
+            } catch {
+                return "\(error)"
+            }
+        }
+        return nil
+    }
+
+    /// Throws if clients or other nodes could not connect any more.
+    private func validateReplacement(_ next: Contexts, after before: Contexts, listener: String) throws(SecurityError) {
+        func isAllowed(_ key: String) -> Bool { node.value(key, for: listener).map { isTrue($0.value) } ?? false }
+        if let old = before.server?.certificate, let new = next.server?.certificate,
+            let rejection = old.rejection(
+                of: new, allowsOtherName: isAllowed("ssl.allow.dn.changes"),
+                allowsFewerHostNames: isAllowed("ssl.allow.san.changes"))
+        {
+            throw SecurityError(rejection)
+        }
+        if next.client.hasTrusted, !before.client.hasTrusted {
+            throw SecurityError("the listener \(listener) has no trust store; one can only be added with a restart")
+        }
+        // Nodes with old and with new certificates must reach each other.
+        guard node.hasQuorumPeers, node.outboundMechanism(for: listener) != nil, let oldServer = before.server,
+            let newServer = next.server
+        else {
+            return
+        }
+        do throws(SecurityError) {
+            try TlsContext.requireHandshake(client: next.client, server: oldServer)
+            try TlsContext.requireHandshake(client: before.client, server: newServer)
+        } catch {
+            throw SecurityError(
+                "nodes with the present and with the new certificates could not connect to each other: \(error)")
+        }
+    }
+}
+
+extension TlsSettings {
+    /// The settings of `listener`, with the content of the files that they name.
+    fileprivate init(
+        _ node: NodeConfiguration, listener: String, changes: [String: String], files: any FileSystem
+    ) throws(SecurityError) {
+        self.init()
+        func value(_ key: String) -> String? {
+            guard let text = node.value(key, for: listener, changes: changes)?.value, !text.isEmpty else { return nil }
+            return text
+        }
+        func name(_ key: String) -> String { node.value(key, for: listener, changes: changes)?.name ?? key }
+        func store(_ location: String, _ text: String) throws(SecurityError) -> TlsStore? {
+            guard let path = value(location) else {
+                return value(text).map { TlsStore(source: name(text), content: pemLines($0)) }
+            }
+            guard value(text) == nil else {
+                throw SecurityError("\(name(location)) and \(name(text)) are both set; keep one")
+            }
+            return try TlsStore(key: name(location), path: path, files: files)
+        }
+        identity = try store("ssl.keystore.location", "ssl.keystore.certificate.chain")
+        if value("ssl.keystore.location") == nil { identity?.key = value("ssl.keystore.key").map(pemLines) }
+        identity?.password = value("ssl.keystore.password")
+        identity?.keyPassword = value("ssl.key.password")
+        trusted = try store("ssl.truststore.location", "ssl.truststore.certificates")
+        trusted?.password = value("ssl.truststore.password")
+        clientCertificate = node.sslClientAuth(for: listener).flatMap { ClientCertificate(rawValue: $0) } ?? .none
+        checksHostName = value("ssl.endpoint.identification.algorithm") != nil
+        protocols = splitList(value("ssl.enabled.protocols") ?? "TLSv1.2,TLSv1.3")
+        ciphers = splitList(value("ssl.cipher.suites") ?? "")
+    }
+}

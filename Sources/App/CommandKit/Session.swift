@@ -1,0 +1,164 @@
+// A command's connection to a cluster: one event loop, a client on that loop, and blocking calls for the main thread.
+
+package import Basics
+package import ClientCore
+package import Environment
+import KafkaConnection
+package import Reactor
+import Security
+
+/// Prints the connection error if no broker responds after a second, and a message when one does again. Owner: the
+/// event loop.
+private final class ConnectionNotice {
+    private let client: ClusterClient
+    private let advice: ConnectionAdvice
+    private var isScheduled = false
+    private var hasPrinted = false
+    private var last: ChannelError?
+
+    init(_ client: ClusterClient, advice: ConnectionAdvice) {
+        self.client = client
+        self.advice = advice
+        client.onConnectionFailure = { [weak self] error in
+            self?.last = error
+            self?.schedule()
+        }
+        client.onConnection = { [weak self] in
+            guard let self, hasPrinted else { return }
+            hasPrinted = false
+            print("connected")
+        }
+    }
+
+    private func print(_ text: String) {
+        ProgressMeter.clear()
+        Diagnostics.print("martlet: \(text)")
+    }
+
+    /// Checks in one second whether the client is connected.
+    func schedule() {
+        guard !isScheduled, !hasPrinted else { return }
+        isScheduled = true
+        _ = client.loop.schedule(at: client.loop.now + .seconds(1)) { [weak self] in
+            guard let self else { return }
+            isScheduled = false
+            guard !client.isConnected else { return }
+            hasPrinted = true
+            let addresses = client.pendingAddresses.map { "\($0)".printable }.joined(separator: ", ")
+            print("\(last.map(advice.text) ?? "no response from \(addresses) yet"); retrying")
+        }
+    }
+}
+
+/// A client for the duration of a command.
+package final class Session: BlockingClient {
+    package let real: RealEnvironment
+    package let loop: any EventLoop
+    package let timeout: Duration
+    package let isQuiet: Bool
+    private let client: Confined<ClusterClient>
+    private let notice: Confined<ConnectionNotice>?
+
+    /// `isForAdvice` creates a quiet session with a short timeout, used to diagnose a failure while the user waits for
+    /// the error message.
+    package init(_ arguments: Arguments, isForAdvice: Bool = false, defaultTimeout: Duration = .seconds(10)) throws {
+        let properties = try arguments.properties()
+        timeout = isForAdvice ? .seconds(2) : try arguments.duration("--timeout") ?? defaultTimeout
+        isQuiet = isForAdvice || arguments.has("-q")
+        var settings = ClientSettings(bootstrap: try arguments.bootstrap(properties))
+        let id = arguments.command.definesOption("--client-id") ? nil : arguments.value("--client-id")
+        settings.channel.clientId = id ?? properties["client.id"] ?? "martlet"
+        settings.channel.softwareVersion = programVersion
+        settings.allowsAutoCreation = properties["allow.auto.create.topics"] == "true"
+        settings.requestTimeout = max(settings.requestTimeout, defaultTimeout)
+        if let text = properties["request.timeout.ms"] {
+            guard let milliseconds = Int64(text), milliseconds > 0 else {
+                throw UsageError(description: "request.timeout.ms '\(text)': expected milliseconds")
+            }
+            settings.requestTimeout = .milliseconds(milliseconds)
+        }
+        real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        real.start()
+        loop = real.environment.loops[0]
+        do throws(SecurityError) {
+            client = Confined(
+                try SecurityProperties.secured(real.environment, properties: properties), settings: settings)
+        } catch {
+            throw UsageError(description: "\(error)")
+        }
+        let advice = ConnectionAdvice(properties, bootstrap: settings.bootstrap)
+        notice = isQuiet ? nil : loop.make { [client] in ConnectionNotice(client.value, advice: advice) }
+    }
+
+    /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.
+    package func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void)
+        -> Value
+    {
+        loop.wait { [client, notice] done in
+            notice?.value.schedule()
+            body(client.value, done)
+        }
+    }
+
+    /// Runs an operation with a deadline and returns its value. Throws its error.
+    package func admin<Value: Sendable>(_ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void)
+        throws -> Value
+    {
+        try value(result(body))
+    }
+
+    package func value<Value>(_ result: Result<Value, ClientError>) throws -> Value {
+        try result.mapError(Failure.init).get()
+    }
+
+    /// Makes an object with the client inside the event loop.
+    package func make<Value>(_ body: @escaping @Sendable (ClusterClient) -> Value) -> Confined<Value> {
+        loop.make { [client] in body(client.value) }
+    }
+
+    /// Blocks the main thread.
+    package func wait(_ duration: Duration) {
+        loop.wait { [loop] done in _ = loop.schedule(at: loop.now + duration) { done(()) } }
+    }
+
+    package func printDiagnostic(_ text: String) { if !isQuiet { Diagnostics.print(text) } }
+}
+
+extension Arguments {
+    package func bootstrap(_ properties: [String: String]) throws(UsageError) -> [SocketAddress] {
+        let variable = Process.variables.first { $0.name == "MARTLET_BROKERS" && !$0.value.allSatisfy(\.isWhitespace) }?
+            .value
+        let given = [
+            ("-b", value("-b")), ("bootstrap.servers", properties["bootstrap.servers"]), ("MARTLET_BROKERS", variable),
+        ]
+        let found = given.first { $0.1 != nil }
+        do throws(AddressError) {
+            return try ClientSettings.addresses(found?.1 ?? "127.0.0.1:9092")
+        } catch {
+            throw UsageError(description: "\(found?.0 ?? ""): \(error)")
+        }
+    }
+
+    package func wantsJson() throws(UsageError) -> Bool {
+        switch value("-o") {
+        case nil, "table": return false
+        case "json", "ndjson": return true
+        case let other?: throw UsageError(description: "--output \(other): expected table or json")
+        }
+    }
+}
+
+extension Arguments {
+    /// Asks for confirmation unless `-y` was given. Throws if the answer is not yes, or if standard input is not a
+    /// terminal.
+    package func confirm(_ question: String) throws {
+        guard !has("-y") else { return }
+        guard StandardStream.input.isTerminal else {
+            throw UsageError(description: "\(question) Confirm with -y, since standard input is not a terminal")
+        }
+        Process.write("\(question) [y/N] ", toError: true)
+        guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {
+            throw Failure("nothing was changed")
+        }
+    }
+}

@@ -1,0 +1,104 @@
+// `martlet amqp connections`, `channels`, `consumers` and `close`: lists and disconnects AMQP clients on all brokers.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+
+enum AmqpClients {
+    private static func path(_ list: String, arguments: Arguments) -> [String] {
+        arguments.hostFilter.flatMap { ["vhosts", $0] } + [list]
+    }
+
+    static let connections = CommandSpec(
+        name: "connections", summary: "List the connections of clients.", options: CommandSpec.hostListOptions,
+        examples: [("martlet amqp connections", "print those of all brokers")]
+    ) { arguments in
+        try arguments.printList(
+            path("connections", arguments: arguments), .field("name"), .field("user"), .field("vhost"), .field("state"),
+            .field("channels"),
+            .field("ssl", heading: "TLS"), .field("node"),
+            .time("SINCE", key: "connected_at") { $0["connected_at"]?.integer.map(timestamp) },
+            .field("client_properties.product", heading: "CLIENT", key: "product"),
+            .field("user_provided_name", heading: "CALLED"))
+    }
+
+    private static func timestamp(_ milliseconds: Int64) -> Timestamp { Timestamp(milliseconds: milliseconds) }
+
+    static let channels = CommandSpec(
+        name: "channels", summary: "List the channels, with their prefetch and what they hold.",
+        options: CommandSpec.hostListOptions,
+        examples: [("martlet amqp channels", "find the worker that holds messages")]
+    ) { arguments in
+        try arguments.printList(
+            path("channels", arguments: arguments), .field("name"), .field("user"), .field("vhost"),
+            .field("consumer_count", heading: "CONSUMERS"),
+            .field("prefetch_count", heading: "PREFETCH"), .field("global_prefetch_count", heading: "GLOBAL"),
+            .field("messages_unacknowledged", heading: "UNACKED"), .field("confirm"),
+            .field("messages_unconfirmed", heading: "UNCONFIRMED"))
+    }
+
+    static let consumers = CommandSpec(
+        name: "consumers", summary: "List the consumers of queues.", options: CommandSpec.hostListOptions,
+        examples: [("martlet amqp consumers -p shop", "print those of one virtual host")]
+    ) { arguments in
+        try arguments.printList(
+            ["consumers"] + arguments.hostFilter, .field("queue.name", heading: "QUEUE", key: "queue"),
+            .field("queue.vhost", heading: "VHOST", key: "vhost"), .field("consumer_tag", heading: "TAG"),
+            .field("prefetch_count", heading: "PREFETCH"),
+            .field("ack_required", heading: "ACKS"), .field("active"),
+            .field("channel_details.name", heading: "CHANNEL", key: "channel"))
+    }
+
+    static let close = CommandSpec(
+        name: "close", summary: "Close connections of clients.", arguments: "[CONNECTION…]",
+        details: """
+            A connection has the name that martlet amqp connections prints, or the client's address before its arrow. What it holds is
+            delivered again. Most clients connect again at once.
+            """,
+        options: [
+            OptionSpec("--user", value: "NAME", help: "Close those of this user."), OptionSpec("--all", "Close all."),
+            OptionSpec("-p", "--vhost", value: "NAME", help: "Only those of this virtual host."),
+            OptionSpec("--reason", value: "TEXT", help: "What the clients are told."), CommandSpec.yesOption,
+        ],
+        examples: [
+            ("martlet amqp close 10.0.0.7:51234", "close one connection"),
+            ("martlet amqp close --user alice --reason 'new password' -y", "close all of a user"),
+        ], run: runClose)
+
+    @Sendable private static func runClose(_ arguments: Arguments) throws {
+        let requestedNames = arguments.positional
+        let user = arguments.value("--user")
+        guard requestedNames.isEmpty == (user != nil || arguments.has("--all")) else {
+            throw UsageError(description: "expected either names of connections, or --user or --all")
+        }
+        let session = try Session(arguments)
+        let open = try session.fetch(path("connections", arguments: arguments)).items.filter {
+            user == nil || $0.text(of: "user") == user
+        }
+        var names = open.map { $0.text(of: "name") }
+        if !requestedNames.isEmpty {
+            names = try requestedNames.flatMap { [names] word in
+                let found = names.filter { $0 == word || $0.hasPrefix(word + " -> ") }
+                guard found.isEmpty else { return found }
+                throw Failure(
+                    "there is no connection '\(word.printable)'; martlet amqp connections lists them", code: .notFound)
+            }
+        } else if !names.isEmpty {
+            try arguments.confirm("Close \(counted(names.count, singular: "connection"))?")
+        }
+        var closedCount = 0
+        for name in names {
+            let reason = arguments.value("--reason") ?? "closed by martlet amqp close"
+            do {
+                try session.send(.delete, path: ["connections", name], query: [("reason", reason)])
+                closedCount += 1
+            } catch let failure as Failure where failure.code == .notFound {
+                // The client has already closed the connection.
+                continue
+            }
+        }
+        session.printDiagnostic("closed \(counted(closedCount, singular: "connection"))")
+    }
+}

@@ -1,0 +1,79 @@
+// `bind` and `unbind` of `martlet queue` and `martlet exchange`. As in AMQP, the destination comes first.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+
+/// The destination type of a binding.
+enum BindingDestinationKind: String {
+    case queue, exchange
+
+    private var names: [String] { self == .queue ? ["QUEUE", "EXCHANGE"] : ["DESTINATION", "SOURCE"] }
+    private var example: String { self == .queue ? "invoices orders '*.paid'" : "audit orders '#'" }
+
+    var bind: CommandSpec {
+        CommandSpec(
+            name: "bind",
+            summary: self == .queue
+                ? "Let a queue get messages of an exchange." : "Let an exchange get those of another.",
+            arguments: "\(names[0]) \(names[1]) [KEY]",
+            details:
+                "KEY is a routing key, or a pattern for a topic exchange. A headers exchange compares the arguments instead.",
+            options: [CommandSpec.argumentOption, CommandSpec.hostOption],
+            examples: [("martlet \(rawValue) bind \(example)", "let it get the messages of orders whose keys match")]
+        ) { arguments in
+            let (path, key, table) = try binding(arguments)
+            try Session(arguments).send(
+                .post, path: path, fields: [("routing_key", .string(key)), ("arguments", .object(table))])
+        }
+    }
+
+    var unbind: CommandSpec {
+        CommandSpec(
+            name: "unbind", summary: "Delete a binding.", arguments: "\(names[0]) \(names[1]) [KEY]",
+            details: "--arg is needed only if several bindings have the key.",
+            options: [CommandSpec.argumentOption, CommandSpec.hostOption],
+            examples: [("martlet \(rawValue) unbind \(example)", "let it get these messages no more")]
+        ) { arguments in
+            let (path, key, table) = try binding(arguments)
+            let session = try Session(arguments)
+            let all = try session.fetch(path).items
+            let keyed = all.filter { $0.text(of: "routing_key") == key }
+            let wanted = Set(table.map { [$0.0, $0.1.text] })
+            let equal = keyed.first {
+                Set(($0["arguments"]?.namedValues ?? []).map { [$0.name, Json($0.value).text] }) == wanted
+            }
+            guard let found = equal ?? (keyed.count == 1 && table.isEmpty ? keyed[0] : nil) else {
+                let others = all.isEmpty ? "" : "; there are these:" + BindingDestinationKind.table(of: all).dropLast()
+                throw Failure(
+                    "there is no binding with the key '\(key.printable)' and these arguments\(others)", code: .notFound)
+            }
+            try session.send(.delete, path: path + [found.text(of: "properties_key")])
+        }
+    }
+
+    private func binding(_ arguments: Arguments) throws -> (path: [String], key: String, table: [(String, Json)]) {
+        try arguments.requireAtMost(3)
+        let destination = try arguments.required(0, name: names[0])
+        let source = try arguments.required(1, name: names[1])
+        let ends = ["e", ExchangeCommand.pathName(source), self == .queue ? "q" : "e", destination]
+        return (
+            ["bindings", arguments.virtualHost] + ends, arguments.positional.dropFirst(2).first ?? "",
+            try arguments.amqpArguments()
+        )
+    }
+
+    /// Returns an empty line and a table of `bindings`; nothing if there are none.
+    static func table(of bindings: [JsonValue]) -> String {
+        var table = TextTable("FROM", "TO", "KIND", "KEY", "ARGUMENTS")
+        table.rows = bindings.map { binding in
+            [ExchangeCommand.pathName(binding.text(of: "source"))]
+                + ["destination", "destination_type", "routing_key", "arguments"].map {
+                    Json(binding[$0] ?? .null).nonEmptyCell
+                }
+        }
+        return bindings.isEmpty ? "" : "\n" + table.text(withHeadings: true)
+    }
+}

@@ -1,0 +1,117 @@
+// Parses a RabbitMQ definitions file into its object lists and selects the target virtual host. The broker validates
+// the objects.
+
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+
+struct DefinitionFile {
+    /// Since RabbitMQ 4.1, a single-vhost export stores the virtual host's name under this key.
+    static let originKey = "original_vhost_name"
+    private static let hostLists = [
+        "permissions", "topic_permissions", "parameters", "policies", "exchanges", "queues", "bindings",
+    ]
+    /// In the order in which they are imported.
+    static let listNames = ["vhosts", "users", "global_parameters"] + hostLists
+
+    private let text: LenientJson
+    private let document: JsonValue
+    private(set) var lists: [String: [JsonValue]] = [:]
+    /// The virtual host of all objects; nil if each names its own.
+    private(set) var target: String?
+    /// Notices that tell the user how the file was interpreted.
+    private(set) var notes: [String] = []
+    /// Non-empty top-level keys that the broker does not support.
+    private(set) var unknownKeys: [(name: String, line: Int, note: String)] = []
+
+    init(path: String, host: String?) throws {
+        text = LenientJson(try TextFile.read(path), name: path == "-" ? "the input" : path.printable)
+        document = try text.read()
+        guard case .object(let fields) = document else {
+            throw text.failure(
+                "expected an object with lists such as queues and exchanges, as rabbitmqctl export_definitions writes",
+                at: 0)
+        }
+        for field in fields {
+            switch (field.value, DefinitionFile.listNames.contains(field.name)) {
+            // A key may be there twice where two files were joined.
+            case (.array(let items), true): lists[field.name, default: []] += items
+            case (.null, _): break
+            case (_, true):
+                throw text.failure("'\(field.name)' must be an array of objects", at: field.source.lowerBound)
+            case (let value, false):
+                guard !value.items.isEmpty || field.name == "limits" && !value.namedValues.isEmpty else { continue }
+                let hint =
+                    closest(to: field.name, known: DefinitionFile.listNames).map { "; did you mean \($0)?" } ?? ""
+                unknownKeys.append(
+                    (field.name, text.line(at: field.source.lowerBound), "Martlet has no such list\(hint)"))
+            }
+        }
+        guard !lists.isEmpty else {
+            let hint = unknownKeys.first.map { " ('\($0.name.printable)': \($0.note))" } ?? ""
+            throw text.failure(
+                "these are no definitions: expected lists such as queues, exchanges, users and vhosts\(hint)", at: 0)
+        }
+        try chooseTarget(host)
+    }
+
+    private mutating func chooseTarget(_ wanted: String?) throws {
+        let objects = DefinitionFile.hostLists.flatMap { lists[$0] ?? [] }
+        let named = Set(objects.compactMap { $0["vhost"]?.text })
+        guard let wanted else {
+            guard named.isEmpty, !objects.isEmpty else { return }
+            target = document[DefinitionFile.originKey]?.text ?? "/"
+            return notes.append(
+                "the file is that of one virtual host, and goes into '\((target ?? "").printable)'; -p names another")
+        }
+        target = wanted
+        let all = named.union((lists["vhosts"] ?? []).compactMap { $0["name"]?.text })
+        guard let origin = all.contains(wanted) ? wanted : named.count == 1 ? named.first : nil else {
+            guard !named.isEmpty else { return }
+            let known = all.sorted().map(\.printable).joined(separator: ", ")
+            throw Failure("the file has no virtual host '\(wanted.printable)', but these: \(known)", code: .notFound)
+        }
+        for list in DefinitionFile.hostLists { lists[list]?.removeAll { $0["vhost"]?.text ?? origin != origin } }
+        lists["vhosts"] = (lists["vhosts"] ?? []).filter { $0["name"]?.text == origin }.map { host in
+            guard case .object(let fields) = host else { return host }
+            return .object(
+                fields.map { ($0.name, $0.name == "name" ? .string(Array(wanted.utf8)) : $0.value, $0.source) })
+        }
+        if origin != wanted {
+            notes.append("the virtual host '\(origin.printable)' of the file goes into '\(wanted.printable)'")
+        }
+        guard all.count > 1 else { return }
+        let users = Set((lists["permissions"] ?? []).compactMap { $0["user"]?.text })
+        lists["users"]?.removeAll { !users.contains($0.text(of: "name")) }
+        lists["global_parameters"] = nil
+        notes.append("only '\(origin.printable)' is taken of the file, with the users that have rights there")
+    }
+
+    /// Returns the source and destination exchanges and queues of `bindings`.
+    func endpoints(of bindings: [JsonValue]) -> [String: [JsonValue]] {
+        let named = Set(
+            bindings.flatMap { binding in
+                ["source", "destination"].map { [binding.text(of: "vhost"), binding.text(of: $0)] }
+            })
+        let hosts = { (object: JsonValue) in
+            object.text(of: "vhost") == "/" || object["vhost"] == nil ? ["/", ""] : [object.text(of: "vhost")]
+        }
+        return lists.filter { ["exchanges", "queues"].contains($0.key) }.mapValues { objects in
+            objects.filter { object in hosts(object).contains { named.contains([$0, object.text(of: "name")]) } }
+        }
+    }
+
+    /// Returns the body of a request that has `part` of the lists.
+    func body(_ part: [String: [JsonValue]]) -> [(String, Json)] {
+        part.map { ($0.key, .array($0.value.map(Json.init))) } + [("metadata", Json(document["metadata"] ?? .null))]
+    }
+
+    /// Returns the line number of an object's first field.
+    func line(of list: String, index: Int) -> Int? {
+        guard let items = lists[list], items.indices.contains(index), case .object(let fields) = items[index] else {
+            return nil
+        }
+        return fields.first.map { text.line(at: $0.source.lowerBound) }
+    }
+}

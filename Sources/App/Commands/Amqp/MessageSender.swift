@@ -1,0 +1,121 @@
+// Publishes a command's input as AMQP messages, one at a time, to an exchange or, through the default exchange, to a
+// queue.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Environment
+import Reactor
+import RecordCommands
+import Records
+
+final class MessageSender {
+    /// The Base64-encoded body must fit in one request.
+    private static let maxBody = 512 << 10
+    static let propertyOption = OptionSpec(
+        "--set", value: "NAME=VALUE",
+        help: "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
+
+    let session: Session
+    private let arguments: Arguments
+    private let maker: InputRecordParser
+    private let exchange: String
+    /// If set, overrides the routing keys of the input.
+    private let queue: String?
+    private var properties = ["delivery_mode": "2"]
+    private var sentCount = 0
+    private var unroutedCount = 0
+
+    init(_ arguments: Arguments, session: Session, exchange: String = ExchangeCommand.defaultName, queue: String? = nil)
+        throws
+    {
+        self.arguments = arguments
+        self.session = session
+        self.exchange = exchange
+        self.queue = queue
+        maker = try arguments.recordParser()
+        for text in arguments.all("--set") {
+            let name = Arguments.key(in: text).replacing("-", with: "_")
+            guard ManagementCall.propertyNames.contains(name), text.contains("=") else {
+                let names = ManagementCall.propertyNames.joined(separator: ", ")
+                throw UsageError(description: "--set \(text): expected NAME=VALUE with one of \(names)")
+            }
+            properties[name] = String(text.drop { $0 != "=" }.dropFirst())
+        }
+    }
+
+    func run() throws {
+        let files = arguments.positional.dropFirst()
+        let lineFiles = arguments.all("--lines")
+        do {
+            for path in files.isEmpty && lineFiles.isEmpty ? ["-"] : lineFiles { try sendLines(of: path) }
+            for path in files { try sendFile(path) }
+        } catch {
+            if sentCount > 0 { Diagnostics.print("sent \(counted(sentCount, singular: "message")) before the error") }
+            throw error
+        }
+        guard unroutedCount == 0 else {
+            let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellWord) shows its bindings" : ""
+            throw Failure("\(unroutedCount) of \(counted(sentCount, singular: "message")) reached no queue\(remedy)")
+        }
+        if StandardStream.error.isTerminal {
+            session.printDiagnostic("sent \(counted(sentCount, singular: "message"))")
+        }
+    }
+
+    private func sendLines(of path: String) throws {
+        let source =
+            path == "-"
+            ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
+        var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: try arguments.delimiter())
+        var number = 0
+        while let lines = try blocks.next() {
+            for line in lines {
+                number += 1
+                try send(line, from: "\(path == "-" ? "the input" : path.printable), line \(number)")
+            }
+        }
+    }
+
+    private func sendFile(_ path: String) throws {
+        let content = try Failure.reading(path) { () throws(FileError) in
+            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.maxBody)
+        }
+        guard let content else { throw Failure("\(path.printable): a message may have 512 KiB") }
+        try send(
+            maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content,
+            from: path.printable)
+    }
+
+    private func send(_ input: ByteSlice, from location: String) throws {
+        let made: ProducerRecord?
+        do { made = try maker.record(input) } catch { throw Failure("\(location): \(error)") }
+        guard let record = made else { return }
+        let body = record.value ?? .empty
+        guard body.count <= MessageSender.maxBody else { throw Failure("\(location): a message may have 512 KiB") }
+        guard let key = queue ?? (record.key ?? .empty).validString else {
+            throw Failure("\(location): a routing key must be UTF-8")
+        }
+        let headers = record.headers.map { ($0.key, Json.optional($0.value?.string)) }
+        var table =
+            properties.map { ($0.key, Json.string($0.value)) }
+            + (headers.isEmpty ? [] : [("headers", .object(headers))])
+        // Give the TTL header the same effect as when producing to a topic.
+        if properties["expiration"] == nil,
+            let age = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string
+        {
+            table.append(("expiration", .string(TimeExpression.duration(age).map { "\($0.wholeMilliseconds)" } ?? age)))
+        }
+        let fields: [(String, Json)] = [
+            ("routing_key", .string(key)), ("properties", .object(table)),
+            ("payload", .string(Base64.encode(body.array))),
+            ("payload_encoding", .string("base64")),
+        ]
+        let response = try session.send(
+            .post, path: ["exchanges", arguments.virtualHost, exchange, "publish"], fields: fields)
+        sentCount += 1
+        if case .bool(false) = response["routed"] { unroutedCount += 1 }
+    }
+}

@@ -1,0 +1,128 @@
+// Consumes messages through the management API, for `martlet queue move` and for `martlet queue get` when a share group
+// cannot be used.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import RecordCommands
+
+enum QueueTransfer {
+    static let move = CommandSpec(
+        name: "move", summary: "Move messages to another queue.", arguments: "SOURCE DESTINATION",
+        details: """
+            Moves the messages that are ready when it begins, in their order and with their properties. Each leaves the source only when
+            the destination has stored it; after a failure some may be in both.
+            """,
+        options: [
+            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Move at most N messages. Default: all."),
+            CommandSpec.hostOption,
+        ],
+        examples: [("martlet queue move failed jobs -n 100", "try a hundred dead letters again")], run: runMove)
+
+    @Sendable private static func runMove(_ arguments: Arguments) throws {
+        try arguments.requireAtMost(2)
+        let path = ["queues", arguments.virtualHost, try arguments.required(0, name: "SOURCE")]
+        let destination = try arguments.required(1, name: "DESTINATION")
+        let limit = try arguments.int("-n", in: 1...Int.max) ?? .max
+        let session = try Session(arguments, defaultTimeout: .seconds(30))
+        // Stop at the initial queue depth, so messages that return (by dead-lettering, for example) cannot keep the
+        // command running.
+        let wanted = min(limit, max(1, try session.fetch(path)["messages_ready"]?.integer.map { Int($0) } ?? limit))
+        var movedCount = 0
+        defer {
+            if movedCount > 0 {
+                session.printDiagnostic("moved \(counted(movedCount, singular: "message")) to \(destination.printable)")
+            }
+        }
+        while movedCount < wanted {
+            let result = try session.send(
+                .post, path: path + ["move"],
+                fields: [("destination", .string(destination)), ("count", .int(wanted - movedCount))])
+            movedCount += Int(result["moved"]?.integer ?? 0)
+            guard result["moved"]?.integer ?? 0 > 0, result["remaining"]?.integer ?? 0 > 0 else { break }
+        }
+        if movedCount == 0 { session.printDiagnostic("queue \(path[2].printable) has no message ready") }
+    }
+
+    /// Prints at most `count` messages of `queue`.
+    static func get(_ count: Int, of queue: ResolvedQueue, arguments: Arguments, session: Session) throws {
+        let format = try arguments.recordFormat()
+        let isJson = try arguments.wantsJson()
+        let requeues = arguments.has("--requeue")
+        // Reject an unsupported format before consuming a message.
+        _ = try format.parts.map { try bytes(of: $0, message: .null, queue: queue, format: format) }
+        let output = Output()
+        var takenCount = 0
+        var hasMore = true
+        while takenCount < count, hasMore {
+            // Messages are acknowledged before they are printed. Fetch one at a time, so a failed write loses at most
+            // one.
+            let fields: [(String, Json)] = [
+                ("count", .int(requeues ? count : 1)),
+                ("ackmode", .string(requeues ? "ack_requeue_true" : "ack_requeue_false")),
+            ]
+            let messages = try session.send(.post, path: queue.path + ["get"], fields: fields).items
+            for message in messages {
+                guard !isJson else {
+                    let text = line(message)
+                    try output.write((format.isForTerminal ? text.printable : text) + "\n")
+                    continue
+                }
+                for part in format.parts {
+                    try output.write(bytes: bytes(of: part, message: message, queue: queue, format: format))
+                }
+            }
+            try output.flush()
+            takenCount += messages.count
+            hasMore = messages.last?["message_count"]?.integer ?? 0 > 0
+            // With `--requeue`, another request would return the same messages.
+            guard requeues else { continue }
+            if hasMore, takenCount < count { session.printDiagnostic("--requeue shows at most 1000 messages or 4 MiB") }
+            break
+        }
+        if takenCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+    }
+
+    /// Formats a message as JSON with the key and value fields of a record, so `publish --input json` can read it.
+    private static func line(_ message: JsonValue) -> String {
+        let value = message.text(of: "payload_encoding") == "base64" ? "value_base64" : "value"
+        let names =
+            [("key", "routing_key"), (value, "payload")] + ["exchange", "redelivered", "properties"].map { ($0, $0) }
+        return Json.object(names.map { ($0.0, Json(message[$0.1] ?? .null)) }).text
+    }
+
+    private static func bytes(
+        of part: RecordFormat.Part, message: JsonValue, queue: ResolvedQueue, format: RecordFormat
+    ) throws
+        -> [UInt8]
+    {
+        func shown(_ bytes: [UInt8], _ encoding: RecordFormat.Encoding = .plain) -> [UInt8] {
+            switch encoding {
+            case .plain: format.isForTerminal ? Array(String(decoding: bytes, as: UTF8.self).printable.utf8) : bytes
+            case .hex: bytes.flatMap { (($0 < 16 ? "0" : "") + String($0, radix: 16)).utf8 }
+            case .base64: Array(Base64.encode(bytes).utf8)
+            }
+        }
+        switch part {
+        case .literal(let text): return text.array
+        case .topic(let encoding): return shown(Array(queue.name.utf8), encoding)
+        case .key(let encoding): return shown(Array(message.text(of: "routing_key").utf8), encoding)
+        case .value(let encoding):
+            let payload = Array(message.text(of: "payload").utf8)
+            return shown(
+                message.text(of: "payload_encoding") == "base64" ? Base64.decode(payload) ?? [] : payload, encoding)
+        case .headers:
+            let pairs = (message["properties"]?["headers"]?.namedValues ?? []).map {
+                "\($0.name)=\(Json($0.value).cell)"
+            }
+            return shown(Array(pairs.joined(separator: ",").utf8))
+        case .keyCount: return Array("\(message.text(of: "routing_key").utf8.count)".utf8)
+        case .valueCount: return Array(message.text(of: "payload_bytes").utf8)
+        case .time, .partition, .offset, .timestamp, .timestampType, .date:
+            throw UsageError(
+                description: "-f: with --requeue, and for a temporary queue, there are only %t, %k, %s, %h, %K and %S")
+        }
+    }
+}

@@ -1,0 +1,108 @@
+// Helpers shared by the AMQP commands: management API requests, the virtual host option, and list output.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+extension Session {
+    /// Returns the object or the list at `path`.
+    func fetch(_ path: [String]) throws -> JsonValue { try send(.get, path: path) }
+
+    /// Returns nil if there is no such object.
+    func find(_ path: [String]) throws -> JsonValue? {
+        do {
+            return try fetch(path)
+        } catch let failure as Failure where failure.code == .notFound {
+            return nil
+        }
+    }
+
+    @discardableResult
+    func send(
+        _ method: ManagementCall.Method, path: [String], fields: [(String, Json)]? = nil,
+        query: [(name: String, value: String)] = []
+    ) throws -> JsonValue {
+        // With an empty name, the path would address the whole collection.
+        guard !path.contains("") else { throw UsageError(description: "a name is empty") }
+        let call = ManagementCall(method, path: path, query: query, body: fields.map(Json.object))
+        do throws(ClientError) {
+            return try manage(call)
+        } catch {
+            var failure = Failure(error)
+            // Show only the reason; the code is just the closest Kafka error code.
+            if case .refused(let code, let reason) = error, [.invalidRequest, .resourceNotFound].contains(code) {
+                failure.description = reason.printable
+            }
+            throw failure
+        }
+    }
+}
+
+extension CommandSpec {
+    static let hostOption = OptionSpec("-p", "--vhost", value: "NAME", help: "The virtual host. Default: /.")
+    static let argumentOption = OptionSpec(
+        "--arg", "--argument", value: "KEY=VALUE",
+        help: #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
+    )
+    static let hostListOptions =
+        [OptionSpec("-p", "--vhost", value: "NAME", help: "Only this virtual host. Default: all.")] + listOptions
+}
+
+extension Arguments {
+    var virtualHost: String { value("-p") ?? "/" }
+    /// The suffix for confirmation prompts about a queue or exchange.
+    var inHost: String { " in the virtual host \(virtualHost.printable)" }
+
+    /// The part of a path that narrows a list to the virtual host of `-p`.
+    var hostFilter: [String] { Array(all("-p").suffix(1)) }
+
+    /// Returns the values of `--arg`.
+    func amqpArguments() throws(UsageError) -> [(String, Json)] {
+        var fields: [(String, Json)] = []
+        for text in all("--arg") {
+            let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+            guard parts.count == 2, !parts[0].isEmpty else {
+                throw UsageError(description: "--arg \(text): expected KEY=VALUE, such as x-max-length=1000")
+            }
+            let isName = parts[0].hasSuffix("-exchange") || parts[0].hasSuffix("-routing-key")
+            let value = isName ? nil : try? JsonReader.read(ByteSlice(parts[1].utf8))
+            fields.removeAll { $0.0 == parts[0] }
+            fields.append((parts[0], value.map(Json.init) ?? .string(parts[1])))
+        }
+        return fields
+    }
+
+    /// Fetches and prints the list at `path`.
+    func printList(_ path: [String], _ columns: Listing<JsonValue>.Column...) throws {
+        _ = try wantsJson()
+        try Listing(Session(self).fetch(path).items, columns: columns).print(self)
+    }
+}
+
+extension Listing.Column where Row == JsonValue {
+    /// A column for a JSON field. Dots in `path` select nested fields. The heading defaults to the uppercased path.
+    static func field(_ path: String, heading: String? = nil, key: String? = nil) -> Self {
+        let value = { (row: JsonValue) in Json(path.split(separator: ".").reduce(row) { $0[String($1)] ?? .null }) }
+        return .both(heading ?? path.uppercased().replacing("_", with: "-"), key: key ?? path, value: value) {
+            value($0).nonEmptyCell
+        }
+    }
+}
+
+extension Json {
+    /// Shows an empty string as `""`, so every table row has the same number of fields.
+    var nonEmptyCell: String { cell.isEmpty ? #""""# : cell }
+}
+
+extension JsonValue {
+    /// The fields of an object; none for other values.
+    var namedValues: [(name: String, value: JsonValue)] {
+        if case .object(let fields) = self { fields.map { ($0.name, $0.value) } } else { [] }
+    }
+
+    /// The text of a field; empty if there is none.
+    func text(of name: String) -> String { self[name]?.text ?? "" }
+}

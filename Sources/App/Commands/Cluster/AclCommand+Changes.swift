@@ -1,0 +1,136 @@
+// `martlet acl add` and `martlet acl remove`.
+
+import Acl
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+
+extension AclCommand {
+    private static let allowOption = OptionSpec(
+        "--allow", "--allow-principal", value: "USER", help: "Who may: alice, User:alice, or '*' for everybody.")
+    private static let denyOption = OptionSpec(
+        "--deny", "--deny-principal", value: "USER", help: "Who may not. This counts more than any --allow.")
+
+    static let add = CommandSpec(
+        name: "add", aliases: ["create"], summary: "Create access rules.",
+        details: """
+            One rule is made for each user, operation and resource. Who may read, write, delete or alter something may describe it, too.
+            """,
+        options: [allowOption, denyOption] + roleOptions + [operationOption, hostOption] + resourceOptions,
+        examples: [
+            ("martlet acl add --allow alice --producer --topic orders", "let alice write to a topic"),
+            (
+                "martlet acl add --allow bob --consumer --topic 'orders*' --group billing",
+                "let bob read topics as a group"
+            ),
+            (
+                "martlet acl add --allow carol --operation describe --cluster",
+                "let carol look at nodes, groups and rules"
+            ),
+            ("martlet acl add --deny '*' --operation delete --topic orders", "let nobody delete the topic"),
+        ], run: runAdd)
+
+    @Sendable private static func runAdd(_ arguments: Arguments) throws {
+        let allowed = try arguments.all("--allow").map { (Permission.allow, try principal($0)) }
+        let principals = try allowed + arguments.all("--deny").map { (Permission.deny, try principal($0)) }
+        guard !principals.isEmpty else {
+            throw UsageError(description: "--allow USER or --deny USER is missing: whom the rule is for")
+        }
+        try validateRoleOptions(arguments)
+        let subjects = try resourcePatterns(arguments)
+        guard !subjects.isEmpty else {
+            throw UsageError(
+                description: "--topic, --group, --transactional-id or --cluster is missing: what the rule is about")
+        }
+        let host = arguments.value("--host") ?? "*"
+        guard HostPattern(host) != .nobody else {
+            throw UsageError(
+                description: "--host \(host): expected an address such as 10.1.2.3, or a network such as 10.0.0.0/8")
+        }
+        var rules: [AccessRule] = []
+        for subject in subjects {
+            let operations = try operations(arguments, for: subject.resource.type)
+            guard !operations.isEmpty else {
+                throw UsageError(
+                    description: "--operation is missing: what the user may do to the \(cliName(subject.resource.type))"
+                )
+            }
+            for (permission, principal) in principals {
+                rules += operations.map { operation in
+                    AccessRule(
+                        permission, principal: principal, operation: operation, type: subject.resource.type,
+                        name: subject.resource.name, pattern: subject.pattern, host: host)
+                }
+            }
+        }
+        let session = try Session(arguments)
+        let made = rules
+        try session.admin { $0.createAcls(made, completion: $1) }
+        for rule in made { session.printDiagnostic("created: \(rule)") }
+    }
+
+    // MARK: Remove
+
+    private static let removeOptions =
+        [
+            OptionSpec("--principal", value: "USER", help: "Only rules for this user."), allowOption, denyOption,
+        ] + roleOptions + [operationOption, hostOption] + resourceOptions
+
+    static let remove = CommandSpec(
+        name: "remove", aliases: ["rm", "delete"], summary: "Delete the access rules that the options describe.",
+        details: "The options of `martlet acl add` delete what it has made with them. What is left out stands for all.",
+        options: removeOptions,
+        examples: [
+            ("martlet acl remove --allow alice --producer --topic orders", "take back what add has made"),
+            ("martlet acl remove --principal alice", "delete all rules for a user"),
+        ], run: runRemove)
+
+    /// Returns a filter for each rule or set of rules that the options describe.
+    private static func filters(_ arguments: Arguments) throws -> [AccessFilter] {
+        var principals: [(Permission?, Principal?)] = try arguments.all("--principal").map { (nil, try principal($0)) }
+        principals += try arguments.all("--allow").map { (.allow, try principal($0)) }
+        principals += try arguments.all("--deny").map { (.deny, try principal($0)) }
+        if principals.isEmpty { principals = [(nil, nil)] }
+        let subjects = try resourcePatterns(arguments)
+        guard !subjects.isEmpty || !arguments.has("--operation") else {
+            throw UsageError(description: "--operation needs --topic, --group, --transactional-id or --cluster")
+        }
+        var filters: [AccessFilter] = []
+        for (permission, principal) in principals {
+            func add(_ subject: ResourcePattern?, _ operation: AccessOperation?) {
+                filters.append(
+                    AccessFilter(
+                        type: subject?.resource.type, name: subject?.resource.name,
+                        pattern: subject.map { .exactly($0.pattern) } ?? .any,
+                        principal: principal, host: arguments.value("--host"), operation: operation,
+                        permission: permission))
+            }
+            for subject in subjects {
+                let operations = try operations(arguments, for: subject.resource.type)
+                if operations.isEmpty {
+                    add(subject, nil)
+                } else {
+                    for operation in operations { add(subject, operation) }
+                }
+            }
+            if subjects.isEmpty { add(nil, nil) }
+        }
+        return filters
+    }
+
+    @Sendable private static func runRemove(_ arguments: Arguments) throws {
+        guard removeOptions.contains(where: { option in option.names.contains { arguments.has($0) } }) else {
+            throw UsageError(
+                description:
+                    "no rules are selected; expected --principal, --topic or another option. martlet acl list prints the rules"
+            )
+        }
+        try validateRoleOptions(arguments)
+        let filters = try filters(arguments)
+        let session = try Session(arguments)
+        let deleted = try session.admin { $0.deleteAcls(filters, completion: $1) }
+        guard !deleted.isEmpty else { throw Failure("no access rule matches", code: .notFound) }
+        for rule in deleted { session.printDiagnostic("deleted: \(rule)") }
+    }
+}

@@ -1,0 +1,77 @@
+// `martlet acl explain`: reports whether a principal may perform an operation, and which ACL decides. The command
+// fetches the cluster's ACLs and settings and runs the broker's authorizer locally.
+
+import Acl
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+
+extension AclCommand {
+    static let explain = CommandSpec(
+        name: "explain", aliases: ["check"], summary: "Say whether a user may do something, and by which rule.",
+        arguments: "USER OPERATION RESOURCE",
+        details: """
+            RESOURCE is topic:NAME, group:NAME, transactional-id:NAME or cluster. The exit code is 0 if the user may do it, and 1 if not.
+            """,
+        options: [
+            OptionSpec(
+                "--host", value: "ADDRESS",
+                help: "The address of the client. Default: one that only rules for all hosts name."),
+            CommandSpec.outputOption,
+        ],
+        examples: [
+            ("martlet acl explain alice write topic:orders", "say whether alice may write to the topic"),
+            (
+                "martlet acl explain alice describe cluster --host 10.1.2.3",
+                "say whether alice may describe the cluster from this address"
+            ),
+        ], runForCode: runExplain)
+
+    private static func resource(_ text: String) throws(UsageError) -> Resource {
+        let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        guard let type = ResourceType(parts[0]) else {
+            throw UsageError(
+                description:
+                    "'\(text)' is no resource; expected topic:NAME, group:NAME, transactional-id:NAME or cluster")
+        }
+        guard type != .cluster else { return .cluster }
+        guard parts.count == 2, !parts[1].isEmpty else {
+            throw UsageError(description: "'\(text)' lacks a name; expected \(parts[0]):NAME")
+        }
+        return type == .user
+            ? Resource(type, name: try principal(parts[1]).description) : Resource(type, name: parts[1])
+    }
+
+    @Sendable private static func runExplain(_ arguments: Arguments) throws -> Int32 {
+        let user = try principal(try arguments.required(0, name: "USER"))
+        let name = try arguments.required(1, name: "OPERATION")
+        let resource = try resource(try arguments.required(2, name: "RESOURCE"))
+        try arguments.requireAtMost(3)
+        guard let operation = AccessOperation(name), resource.type.operations.contains(operation) else {
+            let known = resource.type.operations.map(cliName).joined(separator: ", ")
+            throw UsageError(description: "'\(name)' is no operation on a \(cliName(resource.type)); expected \(known)")
+        }
+        let host = arguments.value("--host")
+        guard host == nil || host.flatMap(HostAddress.init) != nil else {
+            throw UsageError(description: "--host \(host ?? ""): expected an address such as 10.1.2.3")
+        }
+        let isJson = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let rules = try session.admin { $0.listAcls(AccessFilter(type: resource.type), completion: $1) }
+        let policy = try session.admin { $0.accessPolicy(completion: $1) }
+        let decision = Authorizer(AccessRules(rules), policy: policy).decide(
+            user, from: host.flatMap(HostAddress.init), operation: operation, resource: resource)
+        if isJson {
+            let rule = decision.rule.map { listing([$0]).objects[0] } ?? .null
+            let fields = [
+                ("allowed", Json.bool(decision.isAllowed)), ("reason", .string(decision.reason)), ("rule", rule),
+            ]
+            try Json.object(fields).print()
+        } else {
+            try TextTable.printText("\(decision.isAllowed ? "allowed" : "not allowed"): \(decision.reason)\n")
+        }
+        return decision.isAllowed ? 0 : 1
+    }
+}

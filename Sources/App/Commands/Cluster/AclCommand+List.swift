@@ -1,0 +1,74 @@
+// `martlet acl list`.
+
+import Acl
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+
+extension AclCommand {
+    static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List access rules.",
+        details:
+            "With the name of a topic, group or other resource: all rules that count for it, also those for prefixes and for all names.",
+        options: [
+            OptionSpec("--principal", value: "USER", help: "Only rules that name this user."),
+            OptionSpec("--permission", value: "KIND", choices: ["allow", "deny"], help: "Only rules of this kind."),
+            operationOption,
+        ] + resourceOptions + CommandSpec.listOptions,
+        examples: [
+            ("martlet acl list --topic orders", "print the rules that count for a topic"),
+            ("martlet acl list --principal alice -o json", "print the rules for a user as JSON"),
+        ], run: runList)
+
+    private static func filter(_ arguments: Arguments) throws -> AccessFilter {
+        let subjects = try resourcePatterns(arguments)
+        guard subjects.count <= 1 else {
+            throw UsageError(description: "expected one topic, group or other resource at a time")
+        }
+        let kind = arguments.value("--permission")
+        guard kind == nil || kind.flatMap({ Permission($0) }) != nil else {
+            throw UsageError(description: "--permission \(kind ?? ""): expected allow or deny")
+        }
+        let subject = subjects.first
+        return AccessFilter(
+            type: subject?.resource.type, name: subject?.resource.name,
+            pattern: subject.map { $0.pattern == .prefixed ? .exactly(.prefixed) : .covering } ?? .any,
+            principal: try arguments.value("--principal").map { text throws(UsageError) in try principal(text) },
+            permission: kind.flatMap { Permission($0) })
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        let filter = try filter(arguments)
+        let operationNames = arguments.all("--operation").flatMap { $0.split(separator: ",") }
+        let operations = try operationNames.map { name throws(UsageError) in
+            guard let operation = AccessOperation(String(name)) else {
+                let known = AccessOperation.allCases.map(cliName).joined(separator: ", ")
+                throw UsageError(description: "--operation \(name): expected one of \(known)")
+            }
+            return operation
+        }
+        _ = try arguments.wantsJson()
+        var rules = try Session(arguments).admin { $0.listAcls(filter, completion: $1) }
+        if !operations.isEmpty { rules.removeAll { !operations.contains($0.operation) } }
+        try listing(rules).print(arguments)
+    }
+
+    /// JSON output uses Kafka's spelling of the names.
+    static func listing(_ rules: [AccessRule]) -> Listing<AccessRule> {
+        Listing(
+            rules,
+            .both(
+                "PERMISSION", key: "permission", value: { .string($0.permission.name) },
+                cell: { cliName($0.permission) }),
+            .both("PRINCIPAL", key: "principal") { .string("\($0.principal)") },
+            .both(
+                "OPERATION", key: "operation", value: { .string($0.operation.name) }, cell: { cliName($0.operation) }),
+            .both("RESOURCE", key: "resource_type", value: { .string($0.type.name) }, cell: { cliName($0.type) }),
+            .both(
+                "NAME", key: "resource", value: { .string($0.name) },
+                cell: { $0.name + ($0.pattern == .prefixed ? "*" : "") }),
+            .json("pattern") { .string($0.pattern.name) }, .both("HOST", key: "host") { .string($0.host) })
+    }
+}

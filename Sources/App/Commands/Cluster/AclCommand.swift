@@ -1,0 +1,122 @@
+// `martlet acl …`: manages ACLs. This file parses the shared options; extensions define the subcommands.
+
+import Acl
+import Basics
+package import CommandKit
+
+package enum AclCommand {
+    package static let spec = CommandSpec(
+        name: "acl", aliases: ["acls"], summary: "Create, list and delete access rules, and explain them.",
+        subcommands: [add, list, remove, explain])
+
+    static let operationOption = OptionSpec(
+        "--operation", value: "NAME,…",
+        help:
+            "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, or all."
+    )
+    static let hostOption = OptionSpec(
+        "--host", value: "ADDRESS",
+        help: "Only for clients at this address, such as 10.1.2.3, or in this network, such as 10.0.0.0/8.")
+    static let resourceOptions = [
+        OptionSpec("--topic", value: "NAME", help: "A topic; 'orders*' stands for all that begin so, and '*' for all."),
+        OptionSpec("--group", value: "NAME", help: "A consumer group, in the same way."),
+        OptionSpec("--transactional-id", value: "NAME", help: "The transactional id of a producer, in the same way."),
+        OptionSpec("--cluster", "The cluster itself: its nodes, users and rules."),
+        OptionSpec("--delegation-token", value: "ID", help: "A delegation token."),
+        OptionSpec("--user-principal", value: "USER", help: "A user for whom others make delegation tokens."),
+        OptionSpec(
+            "--resource-pattern-type", value: "TYPE", choices: ["literal", "prefixed"],
+            help: "How names are compared; 'orders*' is the same as orders with prefixed."),
+    ]
+    static let roleOptions = [
+        OptionSpec(
+            "--producer",
+            "All that a producer needs: to write to the topics, to create them, and to use the transactional id."),
+        OptionSpec("--consumer", "All that a consumer needs: to read the topics, as a member of the group."),
+    ]
+
+    static func principal(_ text: String) throws(UsageError) -> Principal {
+        let principal = text.contains(":") ? Principal(text) : Principal(user: text)
+        guard let principal, !principal.name.isEmpty else {
+            throw UsageError(description: "'\(text)' names no user; expected alice or User:alice")
+        }
+        return principal
+    }
+
+    /// Returns the command-line spelling of a name, such as `describe-configs` for DESCRIBE_CONFIGS.
+    static func cliName(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: "-") }
+
+    /// One resource, or all resources whose names begin with the name of `resource`.
+    struct ResourcePattern {
+        var resource: Resource
+        var pattern: PatternType
+    }
+
+    /// The resources that the options name.
+    static func resourcePatterns(_ arguments: Arguments) throws(UsageError) -> [ResourcePattern] {
+        let types: [(String, ResourceType)] = [
+            ("--topic", .topic), ("--group", .group), ("--transactional-id", .transactionalId),
+            ("--delegation-token", .delegationToken),
+        ]
+        let kind = arguments.value("--resource-pattern-type") ?? "literal"
+        guard let pattern = PatternType(kind) else {
+            throw UsageError(description: "--resource-pattern-type \(kind): expected literal or prefixed")
+        }
+        var resourcePatterns: [ResourcePattern] = []
+        for (option, type) in types {
+            for name in arguments.all(option) {
+                guard !name.isEmpty else { throw UsageError(description: "\(option) needs a name, or '*' for all") }
+                let isPrefix = name.count > 1 && name.hasSuffix("*")
+                resourcePatterns.append(
+                    ResourcePattern(
+                        resource: Resource(type, name: isPrefix ? String(name.dropLast()) : name),
+                        pattern: isPrefix ? .prefixed : pattern
+                    ))
+            }
+        }
+        for user in arguments.all("--user-principal") {
+            let resource = Resource(.user, name: try principal(user).description)
+            resourcePatterns.append(ResourcePattern(resource: resource, pattern: .literal))
+        }
+        if arguments.has("--cluster") {
+            resourcePatterns.append(ResourcePattern(resource: .cluster, pattern: .literal))
+        }
+        return resourcePatterns
+    }
+
+    // MARK: Operations
+
+    /// Throws if `--producer` or `--consumer` is given without the resources that the role needs.
+    static func validateRoleOptions(_ arguments: Arguments) throws(UsageError) {
+        for (role, needs) in [("--producer", ["--topic"]), ("--consumer", ["--topic", "--group"])]
+        where arguments.has(role) {
+            if let missing = needs.first(where: { !arguments.has($0) }) {
+                throw UsageError(description: "\(role) needs \(missing) NAME")
+            }
+        }
+    }
+
+    /// Returns the distinct operations that `--operation`, `--producer` and `--consumer` select for a resource type.
+    static func operations(_ arguments: Arguments, for type: ResourceType) throws(UsageError) -> [AccessOperation] {
+        var operations: [AccessOperation] = []
+        for name in arguments.all("--operation").flatMap({ $0.split(separator: ",") }) {
+            let known = (type.operations + [.all]).map(cliName).joined(separator: ", ")
+            guard let operation = AccessOperation(String(name)),
+                operation == .all || type.operations.contains(operation)
+            else {
+                throw UsageError(description: "--operation \(name): a rule for a \(cliName(type)) can have \(known)")
+            }
+            operations.append(operation)
+        }
+        if arguments.has("--producer") { operations += producerOperations[type] ?? [] }
+        if arguments.has("--consumer") { operations += consumerOperations[type] ?? [] }
+        return operations.enumerated().filter { operations.firstIndex(of: $0.element) == $0.offset }.map(\.element)
+    }
+
+    private static let producerOperations: [ResourceType: [AccessOperation]] = [
+        .topic: [.write, .describe, .create], .transactionalId: [.write, .describe],
+    ]
+    private static let consumerOperations: [ResourceType: [AccessOperation]] = [
+        .topic: [.read, .describe], .group: [.read],
+    ]
+}

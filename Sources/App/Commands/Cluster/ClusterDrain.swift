@@ -1,0 +1,222 @@
+// `martlet cluster drain` and `decommission`: move leaders and replicas away from a broker, and unregister it.
+//
+// A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no
+// preferred election gives it the leadership back.
+
+import AdminClient
+import Balance
+import Basics
+import ClientCore
+import CommandKit
+import KafkaProtocol
+import Reactor
+
+enum ClusterDrain {
+    static let drain = CommandSpec(
+        name: "drain", summary: "Move leadership away from a broker; with --replicas move its replicas, too.",
+        arguments: "NODE",
+        details: """
+            Prints the plan; --execute applies it. The broker becomes the last replica of each partition that it leads, so
+            that no preferred election makes it the leader again. cluster reassign can change that later. Unless
+            martlet.balance is off, the balance gives the broker nothing back until --cancel.
+            """,
+        options: [
+            OptionSpec("--replicas", "Move the replicas of the broker, too."),
+            OptionSpec("--cancel", "Let the balance give the broker leaders and replicas again."),
+        ] + PlannedMoves.options,
+        examples: [
+            ("martlet cluster drain 3", "print the plan"),
+            ("martlet cluster drain 3 --execute", "move the leadership before a long stop"),
+            ("martlet cluster drain 3 --replicas --execute", "move all replicas away"),
+        ],
+        run: runDrain)
+
+    static let decommission = CommandSpec(
+        name: "decommission", summary: "Remove a broker from the cluster permanently.", arguments: "NODE",
+        details: """
+            Cordons the log directories of the broker (cordoned.log.dirs), so that it gets no new replicas. Then moves its
+            replicas to other brokers, removes it from the voters of the metadata quorum, waits until the broker is stopped,
+            and unregisters it. Prints the plan; --execute applies it. After an interruption, run the same command again.
+            --cancel removes the cordon instead.
+            """,
+        options: [OptionSpec("--cancel", "Keep the broker and let it get new replicas again.")] + PlannedMoves.options,
+        examples: [
+            ("martlet cluster decommission 4", "print the plan"),
+            ("martlet cluster decommission 4 --execute", "remove the broker"),
+            ("martlet cluster decommission 4 --cancel", "keep the broker"),
+        ],
+        run: runDecommission)
+
+    @Sendable private static func runDrain(_ arguments: Arguments) throws {
+        try arguments.requireAtMost(1)
+        let broker = try arguments.node(0)
+        let session = try Session(arguments)
+        let state = try ClusterState(session)
+        try state.requireBroker(broker)
+        guard !arguments.has("--cancel") else { return try cancelDrain(broker, session: session, arguments: arguments) }
+        var plan = try state.plan(session)
+        arguments.has("--replicas") ? plan.moveReplicas(from: broker) : plan.moveLeaders(from: broker)
+        let moves = PlannedMoves(plan: plan)
+        guard try moves.show(session, arguments: arguments) else { return }
+        try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session: session)
+        guard try moves.execute(session, arguments: arguments) else { return }
+        guard try moves.elect(session) else { throw Failure("broker \(broker) still leads some partitions") }
+        guard plan.stuck.isEmpty else {
+            throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
+        }
+        session.printDiagnostic("broker \(broker) is drained")
+    }
+
+    /// The broker setting that stops the balancer from placing leaders or replicas on the broker.
+    private static let drainKey = "martlet.balance.drain"
+
+    /// Marks the broker as drained, so the balancer does not undo the moves. Does nothing if the balancer is off.
+    private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, session: Session) throws {
+        let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
+        if case .failure(let error) = report {
+            session.printDiagnostic(
+                "cannot tell whether the balance is on (\(error)); if so, set \(drainKey) for broker \(broker)")
+        }
+        guard let mode = (try? report.get())?.mode, mode != .off else { return }
+        do {
+            try alter(
+                broker, change: ConfigChange(drainKey, operation: .set, value: drain.rawValue), by: .any,
+                session: session)
+        } catch {
+            throw Failure("nothing was changed: the balance would undo it, since \(drainKey) cannot be set: \(error)")
+        }
+        session.printDiagnostic(
+            "the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
+    }
+
+    private static func cancelDrain(_ broker: NodeId, session: Session, arguments: Arguments) throws {
+        guard !arguments.has("--dry-run") else {
+            return session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
+        }
+        try alter(broker, change: ConfigChange(drainKey, operation: .delete, value: nil), by: .any, session: session)
+        session.printDiagnostic(
+            "broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
+    }
+
+    @Sendable private static func runDecommission(_ arguments: Arguments) throws {
+        try arguments.requireAtMost(1)
+        let broker = try arguments.node(0)
+        let session = try Session(arguments)
+        let state = try ClusterState(session)
+        try state.requireBroker(broker)
+        guard !arguments.has("--cancel") else {
+            return try cancelDecommission(broker, session: session, arguments: arguments)
+        }
+        var plan = try state.plan(session)
+        plan.moveReplicas(from: broker)
+        let moves = PlannedMoves(plan: plan)
+        guard try moves.show(session, arguments: arguments) else {
+            if plan.moves.isEmpty, plan.pending.isEmpty {
+                session.printDiagnostic("broker \(broker) has no replicas; --execute unregisters it")
+            }
+            return
+        }
+        guard plan.stuck.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
+        if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session: session) }
+        guard try moves.execute(session, arguments: arguments) else { return }
+        try moves.elect(session)
+        guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
+        // The broker must still be running: in a two-voter quorum, removing a voter needs both.
+        try removeVoter(broker, session: session)
+        try awaitStopped(broker, session: session, waitLimit: try arguments.duration("--wait") ?? .seconds(600))
+        guard try moveRemainingReplicas(broker, session: session, arguments: arguments) else { return }
+        // The node may have joined the voters again by itself.
+        try removeVoter(broker, session: session)
+        // Another broker may get the same id later, and must be neither cordoned nor drained.
+        for key in [cordonKey, drainKey] {
+            try? alter(broker, change: ConfigChange(key, operation: .delete, value: nil), by: .any, session: session)
+        }
+        try session.admin { $0.unregister(broker, completion: $1) }
+        session.printDiagnostic("broker \(broker) was removed from the cluster")
+    }
+
+    /// The broker's setting for log directories that get no new replicas (KIP-1066).
+    private static let cordonKey = "cordoned.log.dirs"
+
+    private static func alter(
+        _ broker: NodeId, change: ConfigChange, by destination: Destination? = nil, session: Session
+    ) throws {
+        try session.admin { $0.alterConfigs(.broker(broker), changes: [change], by: destination, completion: $1) }
+    }
+
+    /// Removes the cordon of an interrupted decommission.
+    private static func cancelDecommission(_ broker: NodeId, session: Session, arguments: Arguments) throws {
+        guard !arguments.has("--dry-run") else {
+            return session.printDiagnostic("broker \(broker) would get new replicas again; nothing was changed")
+        }
+        try alter(broker, change: ConfigChange(cordonKey, operation: .delete, value: nil), by: .any, session: session)
+        session.printDiagnostic(
+            "broker \(broker) gets new replicas again; replicas that were moved away stay on the other brokers")
+    }
+
+    /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the
+    /// command continues.
+    private static func cordon(_ broker: NodeId, session: Session) {
+        do {
+            try alter(broker, change: ConfigChange(cordonKey, operation: .set, value: "*"), session: session)
+            session.printDiagnostic("broker \(broker) gets no new replicas from now on; --cancel reverts this")
+        } catch {
+            Diagnostics.print("broker \(broker) may still get new replicas: \(error)")
+        }
+    }
+
+    /// Moves replicas that the broker got since the plan was made. Returns false if the command does not wait.
+    private static func moveRemainingReplicas(_ broker: NodeId, session: Session, arguments: Arguments) throws -> Bool {
+        while true {
+            var plan = try ClusterState(session).plan(session)
+            plan.moveReplicas(from: broker)
+            if let stuck = plan.stuck.first {
+                throw Failure("broker \(broker) cannot lose \(stuck.partition): \(stuck.reason)")
+            }
+            guard !plan.moves.isEmpty || !plan.pending.isEmpty else { return true }
+            let moves = PlannedMoves(plan: plan)
+            guard try moves.execute(session, arguments: arguments) else { return false }
+            try moves.elect(session)
+            // The next broker that is asked may have older metadata.
+            session.wait(.milliseconds(200))
+        }
+    }
+
+    private static func removeVoter(_ node: NodeId, session: Session) throws {
+        let state = try ClusterState(session)
+        guard let quorum = state.quorum else { throw state.noQuorum }
+        guard let voter = quorum.voter(node) else { return }
+        let ended: Result<Void, ClientError> = session.result { $0.removeVoter(voter, completion: $1) }
+        if case .failure(let error) = ended {
+            // Voters without a directory id come from the configuration (controller.quorum.voters).
+            guard !error.isUnsupported, voter.directory != .zero else {
+                try state.requireMajority(without: node)
+                return Diagnostics.print(
+                    "node \(node) is still a voter; remove it from controller.quorum.voters of all nodes")
+            }
+            // The removal may have succeeded although the response was lost.
+            guard let quorum = try ClusterState(session).quorum, quorum.voter(node) == nil else {
+                throw Failure("node \(node) is still a voter of the metadata quorum and must keep running: \(error)")
+            }
+        }
+        session.printDiagnostic("node \(node) is no longer a voter")
+    }
+
+    /// Waits until the broker is stopped: a running broker would register again.
+    private static func awaitStopped(_ broker: NodeId, session: Session, waitLimit: Duration) throws {
+        let clock = SystemClock()
+        let end = clock.now + waitLimit
+        var hasPrompted = false
+        while true {
+            let nodes: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
+            guard nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) else { return }
+            if !hasPrompted { session.printDiagnostic("broker \(broker) has no replicas left; stop its process now") }
+            hasPrompted = true
+            guard clock.now < end else {
+                throw Failure(
+                    "broker \(broker) is still running; stop it and run the same command again", code: .unreachable)
+            }
+            session.wait(.milliseconds(500))
+        }
+    }
+}

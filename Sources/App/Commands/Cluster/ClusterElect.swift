@@ -1,0 +1,69 @@
+// `martlet cluster elect`: elections of partition leaders (KIP-460).
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+enum ClusterElect {
+    static let spec = CommandSpec(
+        name: "elect", summary: "Elect partition leaders: the preferred replicas, or any live replica.",
+        arguments: "preferred|unclean [TOPIC[:P]…]",
+        details: """
+            preferred makes the first replica of each partition the leader if it is in sync. unclean makes a live replica the
+            leader of a partition without a leader, even if it is not in sync: records that only other replicas have are lost.
+            The command asks for confirmation first.
+            """,
+        options: [CommandSpec.yesOption] + CommandSpec.listOptions,
+        examples: [
+            ("martlet cluster elect preferred", "give restarted brokers their leadership back"),
+            ("martlet cluster elect unclean logs:3", "accept data loss when all in-sync replicas are lost"),
+        ],
+        runForCode: run)
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        let kind: ElectionType
+        switch try arguments.required(0, name: "preferred or unclean") {
+        case "preferred": kind = .preferred
+        case "unclean": kind = .unclean
+        case let other: throw UsageError(description: "'\(other)': expected preferred or unclean")
+        }
+        _ = try arguments.wantsJson()
+        let scope = Array(arguments.positional.dropFirst())
+        let session = try Session(arguments)
+        let partitions = scope.isEmpty ? nil : try partitions(scope, session: session)
+        if kind == .unclean { try arguments.confirm("Elect replicas that may lack acknowledged records?") }
+        let outcomes: [PartitionOutcome] = try session.admin {
+            $0.electLeaders(kind, partitions: partitions, completion: $1)
+        }
+        try Listing(
+            outcomes,
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .json("error") { .optional($0.error.map { "\($0)" }) },
+            .table("RESULT") { $0.error.map { "\($0)" } ?? "ok" }
+        ).print(arguments)
+        return outcomes.contains { $0.error != nil } ? Failure.Code.failure.rawValue : 0
+    }
+
+    /// Parses `TOPIC` (all partitions) and `TOPIC:PARTITION`.
+    private static func partitions(_ scope: [String], session: Session) throws -> [TopicPartition] {
+        let state: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
+        return try scope.flatMap { text in
+            let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+            guard parts.count <= 2 else {
+                throw UsageError(description: "'\(text)': expected TOPIC or TOPIC:PARTITION")
+            }
+            guard let topic = state.first(where: { $0.name == parts[0] }) else {
+                throw Failure("topic '\(parts[0])' does not exist", code: .notFound)
+            }
+            guard parts.count == 2 else { return topic.topicPartitions }
+            guard let number = Int32(parts[1]), topic[number] != nil else {
+                throw Failure("partition '\(text)' does not exist", code: .notFound)
+            }
+            return [TopicPartition(topic.name, number)]
+        }
+    }
+}

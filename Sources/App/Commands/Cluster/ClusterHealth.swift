@@ -1,0 +1,145 @@
+// `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints
+// counts.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Reactor
+
+enum ClusterHealth {
+    static let health = CommandSpec(
+        name: "health", summary: "Print the problems of the cluster; the exit code is their severity.",
+        details: """
+            Exit code 0: every partition has a leader and all replicas in sync; every registered broker is alive and accepts
+            records; every voter follows the leader of the metadata quorum. 10: replicas are out of sync, records are missing,
+            a disk is nearly full, or brokers, log directories or voters are unavailable. 11: partitions have no leader, or a
+            full disk blocks producers. 12: the metadata quorum has no leader; a broker that accepts connections but does not respond counts as
+            waiting for the quorum. 5: no broker can be reached.
+            A certificate that expires within 30 days is a warning, and a group that commits nothing: the list has them, and the
+            exit code stays.
+            With --node only one node is checked, and what it says of itself is printed.
+            """,
+        options: [
+            CommandSpec.outputOption, CommandSpec.headersOption,
+            OptionSpec("--wait", value: "TIME", help: "Wait up to this time until the cluster is healthy."),
+            OptionSpec("--all", "Name each partition that has a problem, instead of their number."),
+        ] + NodeHealth.options,
+        examples: [
+            ("martlet cluster health", "print all problems"),
+            ("martlet cluster health -q --wait 2m", "wait before you restart the next node"),
+            ("martlet cluster health --node", "check whether the node of this machine serves clients"),
+        ],
+        runForCode: runHealth)
+
+    static let status = CommandSpec(
+        name: "status", aliases: ["info"], summary: "Print counts of brokers, topics, partitions and replicas.",
+        options: CommandSpec.listOptions,
+        examples: [("martlet cluster status", "print the counts")], run: runStatus)
+
+    @Sendable private static func runHealth(_ arguments: Arguments) throws -> Int32 {
+        if arguments.has("--node") { return try NodeHealth.run(arguments) }
+        let json = try arguments.wantsJson()
+        let waitLimit = try arguments.duration("--wait") ?? .zero
+        let session = try Session(arguments)
+        let clock = SystemClock()
+        let end = clock.now + waitLimit
+        while true {
+            do {
+                let problems = try ClusterState(session).condition(session, waitLimit: .seconds(3)).problems
+                let isHealthy = problems.allSatisfy { $0.severity == .warning }
+                if isHealthy || clock.now >= end {
+                    return try report(problems, session: session, arguments: arguments, json: json)
+                }
+            } catch let failure as Failure where clock.now < end && ![.unauthorized, .usage].contains(failure.code) {
+                // Brokers may still be starting, so the next attempt may succeed.
+            } catch let failure as Failure where failure.code == .noQuorum {
+                let problem = ClusterProblem(.noQuorum, kind: "no-quorum", text: failure.description)
+                return try report([problem], session: session, arguments: arguments, json: json)
+            }
+            session.wait(.milliseconds(200))
+        }
+    }
+
+    private static func report(
+        _ problems: [ClusterProblem], session: Session, arguments: Arguments, json: Bool
+    ) throws -> Int32 {
+        let code = problems.map(\.exitCode).max() ?? 0
+        let rows = problems.flatMap { arguments.has("--all") ? $0.perPartition : [$0] }
+        if json {
+            func list(areWarnings: Bool) -> Json {
+                .array(listing(rows.filter { ($0.severity == .warning) == areWarnings }).objects)
+            }
+            let whole = Json.object([
+                ("healthy", .bool(code == 0)), ("code", .int(code)), ("problems", list(areWarnings: false)),
+                ("warnings", list(areWarnings: true)),
+            ])
+            try whole.print()
+            return code
+        }
+        // With exit code 0, any problems are only warnings.
+        if code == 0 {
+            session.printDiagnostic(problems.isEmpty ? "healthy" : "the brokers are healthy; see the warnings")
+        }
+        if !rows.isEmpty { try listing(rows).print(arguments) }
+        if rows.count == problems.count, problems.contains(where: { $0.partitions.count > 1 }) {
+            session.printDiagnostic("--all names the partitions")
+        }
+        return code
+    }
+
+    private static func listing(_ problems: [ClusterProblem]) -> Listing<ClusterProblem> {
+        Listing(
+            problems, .both("PROBLEM", key: "kind") { .string($0.kind) },
+            .both("WHAT", key: "text") { .string($0.line) },
+            .json("partitions") { .array($0.partitions.map { .string("\($0)") }) })
+    }
+
+    @Sendable private static func runStatus(_ arguments: Arguments) throws {
+        let json = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let state = try ClusterState(session)
+        let missing = state.missing
+        let statistics: [(name: String, value: Json, text: String)] = [
+            ("cluster", .string(state.clusterId), state.clusterId),
+            (
+                "controller", state.quorum.map { .int($0.leader.rawValue) } ?? .null,
+                state.quorum.map { "\($0.leader)" } ?? "none"
+            ),
+            statistic("brokers", count: state.nodes.count),
+            statistic("fencedBrokers", count: state.nodes.count { $0.isFenced }),
+            statistic("topics", count: state.topics.count), statistic("partitions", count: state.partitions.count),
+            statistic("replicas", count: state.partitions.reduce(0) { $0 + $1.info.replicas.count }),
+            statistic("underReplicated", count: missing.underReplicatedCount),
+            statistic("offline", count: missing.offline.count),
+            (
+                "moves", state.reassignments.map { .int($0.count) } ?? .null,
+                state.reassignments.map { "\($0.count)" } ?? "unknown"
+            ),
+        ]
+        if json {
+            try Json.object(statistics.map { ($0.name, $0.value) }).print()
+            return
+        }
+        var table = TextTable("FIGURE", "VALUE")
+        table.rows = statistics.map { [$0.name, $0.text] }
+        try table.print(arguments)
+    }
+
+    private static func statistic(_ name: String, count: Int) -> (name: String, value: Json, text: String) {
+        (name, .int(count), "\(count)")
+    }
+}
+
+extension ClusterProblem {
+    /// The most severe problem determines the exit code of `cluster health`.
+    fileprivate var exitCode: Int32 {
+        switch severity {
+        case .warning: 0
+        case .degraded: Failure.Code.underReplicated.rawValue
+        case .offline: Failure.Code.offline.rawValue
+        case .noQuorum: Failure.Code.noQuorum.rawValue
+        }
+    }
+}

@@ -1,0 +1,36 @@
+// Fetches the brokers' own status reports for CLI commands.
+
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+import Environment
+
+extension Session {
+    /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit` has a
+    /// `failure` in its report.
+    func nodeReports(_ nodes: [NodeId], waitLimit: Duration) -> [NodeReport] {
+        call(within: min(timeout, waitLimit)) { $0.nodeReports(nodes, completion: $1) }
+    }
+
+    /// Returns descriptions of the records that brokers have lost, by partition.
+    func missingRecords(of topics: [TopicInfo]) -> [TopicPartition: [String]] {
+        let partitions = topics.flatMap(\.topicPartitions)
+        let nodes = Set(topics.flatMap(\.partitions).flatMap { $0.replicas.filter($0.isOnline) }).sorted()
+        let metrics = nodeReports(nodes, waitLimit: .seconds(1)).flatMap(\.values)
+        let missing = Dictionary(grouping: metrics.filter { $0.name == "martlet_log_missing_records" && $0.value > 0 })
+        {
+            $0.labels["partition"]
+        }
+        guard !missing.isEmpty else { return [:] }
+        var found: [TopicPartition: [String]] = [:]
+        for partition in partitions {
+            found[partition] = missing["\(partition)"]?.compactMap { ClusterProblem($0)?.line }
+        }
+        return found
+    }
+}
+
+extension PartitionInfo {
+    fileprivate func isOnline(_ replica: NodeId) -> Bool { !offline.contains(replica) }
+}

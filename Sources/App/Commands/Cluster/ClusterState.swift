@@ -1,0 +1,124 @@
+// The state of the cluster according to its brokers and its metadata quorum.
+
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+struct ClusterState: Sendable {
+    var clusterId: String
+    var nodes: [NodeInfo]
+    var topics: [TopicInfo]
+    private let quorumResult: Result<QuorumDescription, ClientError>
+    /// Reassignments in progress. Nil if they cannot be listed.
+    var reassignments: [OngoingReassignment]?
+    private var reassignmentsFailure: Failure?
+
+    /// Requests the state from any broker and, through it, from the leader of the quorum. Throws if no broker responds.
+    init(_ session: Session) throws {
+        let cluster: Result<ClusterDescription, ClientError> = session.result { $0.describeCluster(completion: $1) }
+        switch cluster {
+        case .success(let cluster): clusterId = cluster.clusterId
+        case .failure(let error):
+            throw error.isUnresponsive ? ClusterState.unresponsiveBrokerFailure(error) : Failure(error)
+        }
+        nodes = try session.admin { $0.describeNodes(completion: $1) }
+        quorumResult = session.result { $0.describeQuorum(completion: $1) }
+        // Without a controller further requests would fail. A broker that does not support the request may have a
+        // controller.
+        var hasController = true
+        switch quorumResult {
+        case .success: break
+        case .failure(let error): hasController = error.isUnsupported
+        }
+        if hasController {
+            let ongoing: Result<[OngoingReassignment], ClientError> = session.result {
+                $0.listReassignments(completion: $1)
+            }
+            switch ongoing {
+            case .success(let found): reassignments = found
+            case .failure(let error): reassignmentsFailure = Failure(error)
+            }
+        }
+        // The topics are requested last: a reassignment that has completed since then already shows in them.
+        topics = try session.admin { $0.listTopics(completion: $1) }
+    }
+
+    private static func unresponsiveBrokerFailure(_ error: ClientError) -> Failure {
+        Failure(
+            "\(error); the broker accepts connections but does not respond: it waits for the metadata quorum, and its log names "
+                + "the missing voters; or its process is suspended", code: .noQuorum)
+    }
+
+    var partitions: [(key: TopicPartition, info: PartitionInfo)] {
+        topics.flatMap { topic in topic.partitions.map { (TopicPartition(topic.name, $0.partition), $0) } }
+    }
+
+    /// Nil if the quorum has no leader.
+    var quorum: QuorumDescription? { try? quorumResult.get() }
+
+    /// Partitions without a leader, or without all of their replicas.
+    var missing: UnhealthyPartitions { UnhealthyPartitions(topics, reassignments: reassignments ?? []) }
+
+    /// Evaluates cluster health from this state and the brokers' status reports.
+    func condition(_ session: Session, waitLimit: Duration) -> ClusterCondition {
+        let reports = session.nodeReports(nodes.alive, waitLimit: waitLimit)
+        return ClusterCondition(nodes: nodes, quorum: quorumResult, partitions: missing, reports: reports)
+    }
+
+    // MARK: Planning and preconditions
+
+    /// Makes an empty plan.
+    func plan(_ session: Session) throws -> ReassignmentPlan {
+        ReassignmentPlan(topics, nodes: nodes, ongoing: try knownReassignments, cordoned: cordoned(session))
+    }
+
+    /// Returns the brokers that get no new replicas.
+    func cordoned(_ session: Session) -> Set<NodeId> {
+        Set(session.call(within: session.timeout) { $0.cordoned(nodes.alive, completion: $1) })
+    }
+
+    var knownReassignments: [OngoingReassignment] {
+        get throws {
+            guard let reassignments else { throw reassignmentsFailure ?? noQuorum }
+            return reassignments
+        }
+    }
+
+    var noQuorum: Failure {
+        var reason = "it has no leader"
+        if case .failure(let error) = quorumResult { reason = error.quorumText }
+        return Failure("the metadata quorum does not respond: \(reason)", code: .noQuorum)
+    }
+
+    /// Throws unless the voters that follow the leader of the quorum have a majority without `node`.
+    func requireMajority(without node: NodeId) throws(Failure) {
+        let voters = (quorum?.replicas ?? []).filter(\.isVoter).map(\.node)
+        let silent = quorum?.silentVoters ?? []
+        guard voters.count(where: { $0 != node && !silent.contains($0) }) * 2 > voters.count else {
+            throw Failure(
+                "node \(node) must keep running, since the metadata quorum has no majority without it", code: .noQuorum)
+        }
+    }
+
+    func requireBroker(_ id: NodeId) throws(Failure) {
+        guard nodes.contains(where: { $0.broker.id == id }) else {
+            throw Failure("broker \(id) does not exist", code: .notFound)
+        }
+    }
+
+    func requireTopics(_ names: [String]) throws(Failure) {
+        for name in names where !topics.contains(where: { $0.name == name }) {
+            throw Failure("topic '\(name)' does not exist", code: .notFound)
+        }
+    }
+}
+
+extension ClientError {
+    /// Whether a broker accepted the connection but did not respond until the deadline.
+    fileprivate var isUnresponsive: Bool {
+        guard case .timedOut(_, let last?) = self else { return false }
+        return last.isResponseTimeout
+    }
+}

@@ -1,0 +1,323 @@
+// `martlet doctor`: finds unsafe settings of a cluster, and prints for each the command that corrects it. Current
+// problems, such as a broker that is down, are in `martlet cluster health`.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Environment
+
+package enum DoctorCommand {
+    package static let spec = CommandSpec(
+        name: "doctor", summary: "Find what makes a cluster unsafe, with the command that mends it.",
+        details: """
+            Lists the open ports of each broker and who can use them.
+            Checks who may connect, how many copies of records there are, and what a failure or a typing mistake would cost. It changes nothing.
+            The exit code is 1 if records or the cluster are at risk, and 0 if there is only advice.
+            """,
+        options: [
+            OptionSpec("--ports", "Print only the open ports. With -o json, print them instead of the findings."),
+            CommandSpec.outputOption,
+        ],
+        examples: [("martlet doctor", "check the cluster"), ("martlet doctor -o json", "print the findings as JSON")],
+        runForCode: run)
+
+    /// A difference from a safe set-up.
+    struct Finding {
+        var isRisk: Bool
+        /// A stable name for programs, such as `open-to-everybody`.
+        var kind: String
+        var text: String
+        /// The command that corrects it, or a setting and where it must be changed.
+        var remedy: String
+    }
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        let json = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let ports: [PortInfo] = try session.admin { $0.listPorts(completion: $1) }
+        if arguments.has("--ports") {
+            if json { try Json.array(ports.map(portJson)).print() } else { try TextTable.printText(portTable(ports)) }
+            return 0
+        }
+        let findings = try DoctorChecks(session, ports: ports).findings
+        let code: Int32 = findings.contains(where: \.isRisk) ? 1 : 0
+        if json {
+            let rows = findings.map { finding in
+                Json.object([
+                    ("kind", .string(finding.kind)), ("risk", .bool(finding.isRisk)), ("text", .string(finding.text)),
+                    ("remedy", .string(finding.remedy)),
+                ])
+            }
+            try Json.array(rows).print()
+            return code
+        }
+        if findings.isEmpty { session.printDiagnostic("no unsafe settings were found") }
+        let ordered = findings.filter(\.isRisk) + findings.filter { !$0.isRisk }
+        let text = ordered.map {
+            "\($0.isRisk ? "RISK  " : "ADVICE") \($0.text.printable)\n       \($0.remedy.printable)\n"
+        }
+        try TextTable.printText((text + (ports.isEmpty ? [] : [portTable(ports)])).joined(separator: "\n"))
+        return code
+    }
+
+    private static func portTable(_ ports: [PortInfo]) -> String {
+        var table = TextTable("BROKER", "PORT", "SERVICE", "REACHABLE FROM", "TLS", "WHO CAN USE IT")
+        table.rows = ports.map { port -> [String] in
+            [
+                "\(port.broker)", port.address, port.service, port.isLocal ? "its machine" : "the network",
+                port.isEncrypted ? "yes" : "no", port.access,
+            ]
+        }
+        return table.text(withHeadings: true)
+    }
+
+    private static func portJson(_ port: PortInfo) -> Json {
+        .object([
+            ("broker", .int(port.broker.rawValue)), ("address", .string(port.address)),
+            ("service", .string(port.service)),
+            ("local", .bool(port.isLocal)), ("tls", .bool(port.isEncrypted)), ("access", .string(port.access)),
+        ])
+    }
+}
+
+/// Runs the checks against the cluster's state and settings.
+struct DoctorChecks {
+    private typealias Finding = DoctorCommand.Finding
+
+    private static let maxNames = 5
+    /// A disk is reported if its free fraction is below this value.
+    private static let minFreeDiskFraction = 0.15
+
+    private let state: ClusterState
+    private let settings: [String: String]
+    private let condition: ClusterCondition
+    private let hasAuthorizer: Bool
+    private let ports: [PortInfo]
+
+    init(_ session: Session, ports: [PortInfo]) throws {
+        self.ports = ports
+        state = try ClusterState(session)
+        let first = state.nodes.alive.first
+        settings =
+            try first.map { node in try session.admin { $0.describeConfigs(.broker(node), completion: $1) }.values }
+            ?? [:]
+        condition = state.condition(session, waitLimit: .seconds(5))
+        hasAuthorizer = !(settings["authorizer.class.name"] ?? "").isEmpty
+    }
+
+    var findings: [DoctorCommand.Finding] {
+        Array([currentProblems, portProblems, access, replication, topics, riskySettings, disks].joined())
+    }
+
+    private func setting(_ key: String) -> String { settings[key] ?? "" }
+
+    private static func names(_ names: [String]) -> String {
+        names.prefix(maxNames).joined(separator: ", ")
+            + (names.count > maxNames ? " and \(names.count - maxNames) more" : "")
+    }
+
+    /// A summary of the `cluster health` problems, plus each of its warnings, which could otherwise go unnoticed.
+    private var currentProblems: [Finding] {
+        let problems = condition.problems
+        let severe = problems.filter { $0.severity > .warning }
+        let warnings = problems.filter { $0.severity == .warning }.map {
+            Finding(isRisk: false, kind: $0.kind, text: $0.text, remedy: $0.remedy ?? "martlet cluster health")
+        }
+        guard let worst = severe.first else { return warnings }
+        let text = "the cluster has \(counted(severe.count, singular: "problem")) at the moment: \(worst.text)"
+        let finding = Finding(
+            isRisk: true, kind: "unhealthy", text: severe.count == 1 ? text : "\(text), and others",
+            remedy: "martlet cluster health")
+        return [finding] + warnings
+    }
+
+    // MARK: Access control
+
+    private var unreportedBrokers: [NodeId] { state.nodes.alive.filter { id in !ports.contains { $0.broker == id } } }
+
+    private var portProblems: [Finding] {
+        var found: [Finding] = []
+        for problem in ports.compactMap(\.problem) where !found.contains(where: { $0.kind == problem.kind }) {
+            let affected = DoctorChecks.names(
+                ports.filter { $0.problem == problem }.map { "\($0.address) on broker \($0.broker)" })
+            found.append(
+                Finding(isRisk: true, kind: problem.kind, text: "\(problem.text) (\(affected))", remedy: problem.remedy)
+            )
+        }
+        if !unreportedBrokers.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "unknown-ports",
+                    text:
+                        "these brokers did not report their open ports: \(DoctorChecks.names(unreportedBrokers.map(\.description)))",
+                    remedy:
+                        "check their listeners by hand if they run Apache Kafka or an older release; otherwise try again"
+                ))
+        }
+        return found
+    }
+
+    private var access: [Finding] {
+        var found: [Finding] = []
+        let listeners = setting("listeners").split(separator: ",").map(String.init)
+        let remote = listeners.filter {
+            !$0.contains("127.0.0.1") && !$0.contains("localhost") && !$0.contains("[::1]")
+        }
+        let exposed = ports.filter { !$0.isLocal }
+        let isRemote = !remote.isEmpty || exposed.contains { ["kafka", "controller"].contains($0.service) }
+        if !hasAuthorizer {
+            found.append(
+                Finding(
+                    isRisk: isRemote, kind: "open-to-everybody",
+                    text: "whoever connects may read, change and delete everything"
+                        + (isRemote || !exposed.isEmpty || !unreportedBrokers.isEmpty
+                            ? "" : "; only programs on the same machine can connect"),
+                    remedy:
+                        "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users for each"
+                        + " broker, then: martlet acl add --help"))
+        } else if setting("allow.everyone.if.no.acl.found") == "true" {
+            found.append(
+                Finding(
+                    isRisk: isRemote, kind: "open-to-everybody",
+                    text: "whoever connects may read, change and delete each topic and group that no rule names",
+                    remedy:
+                        "set allow.everyone.if.no.acl.found=false for each broker, after martlet acl add for those who need rights"
+                )
+            )
+        }
+        let protocols = setting("listener.security.protocol.map")
+        let plain = remote.filter { listener in
+            let name = listener.prefix { $0 != ":" }
+            return protocols.split(separator: ",").contains {
+                $0 == "\(name):PLAINTEXT" || $0 == "\(name):SASL_PLAINTEXT"
+            }
+        }
+        if !plain.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "no-encryption",
+                    text: "\(plain.joined(separator: ", ")) does not encrypt what it carries",
+                    remedy: "set ssl.keystore.location, and the protocol SSL or SASL_SSL for the listener"))
+        }
+        if setting("martlet.oauthbearer.accept.unsigned") == "true" {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "unsigned-tokens",
+                    text: "anybody can log in as any user, by a token without a signature",
+                    remedy: "remove martlet.oauthbearer.accept.unsigned from the configuration of each broker"))
+        }
+        return found
+    }
+
+    // MARK: Replication
+
+    private var replication: [Finding] {
+        let brokers = state.nodes.count
+        guard brokers > 1 else {
+            return [
+                Finding(
+                    isRisk: false, kind: "one-broker",
+                    text: "one broker has the only copy of everything, and a loss of power can take the newest records",
+                    remedy: "martlet topic set TOPIC durability=fsync, and add brokers for copies")
+            ]
+        }
+        var found: [Finding] = []
+        if let voters = state.quorum?.replicas.count(where: \.isVoter), voters < 3, brokers >= 3 {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "few-voters",
+                    text: "the metadata quorum has \(voters) voters, so that the loss of one stops the cluster",
+                    remedy:
+                        "start two more nodes with process.roles=broker,controller, and see: martlet cluster quorum --help"
+                ))
+        }
+        if Int(setting("default.replication.factor")) ?? 1 < min(3, brokers) {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "few-default-replicas",
+                    text:
+                        "new topics get \(setting("default.replication.factor")) replicas, though there are \(brokers) brokers",
+                    remedy: "set default.replication.factor=\(min(3, brokers)) for each broker"))
+        }
+        return found
+    }
+
+    private var topics: [Finding] {
+        guard state.nodes.count > 1 else { return [] }
+        var found: [Finding] = []
+        let brokers = state.nodes.map { "\($0.broker.id)" }.joined(separator: ",")
+        let factor = min(3, state.nodes.count)
+        let single = state.topics.filter { $0.partitions.contains { $0.replicas.count == 1 } }.map(\.name)
+        if !single.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "single-replica",
+                    text: "\(DoctorChecks.names(single)): the only copy of some partitions is on one broker",
+                    remedy:
+                        "martlet cluster reassign \(single[0]) --to \(brokers) --replication-factor \(factor) --execute"
+                ))
+        }
+        // Older releases left stopped brokers out when a queue was declared.
+        let queues = state.topics.filter { $0.name.hasPrefix("queue.") || $0.name.hasPrefix("queue-") }
+        let short = queues.filter { $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor } }
+            .map(\.name)
+        if let first = short.first {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "few-queue-replicas",
+                    text:
+                        "\(DoctorChecks.names(short)): a queue with two replicas has no redundancy while one broker is down",
+                    remedy:
+                        "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
+                        + "then martlet topic set \(first) min.insync.replicas=2"))
+        }
+        let replicas = state.topics.flatMap(\.partitions).map(\.replicas.count).max() ?? 1
+        if replicas > 2, Int(setting("min.insync.replicas")) ?? 1 < 2 {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "low-min-isr",
+                    text: "a write with acks=all counts as soon as one broker has it, and is lost with that broker",
+                    remedy: "martlet cluster set min.insync.replicas=2"))
+        }
+        return found
+    }
+
+    // MARK: Risky settings
+
+    private var riskySettings: [Finding] {
+        var found: [Finding] = []
+        if setting("unclean.leader.election.enable") == "true" {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "unclean-elections",
+                    text: "a replica that lacks records may become the leader, and they are lost",
+                    remedy: "martlet cluster set unclean.leader.election.enable=false"))
+        }
+        if setting("auto.create.topics.enable") == "true" {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "automatic-topics",
+                    text: "a typing mistake in the name of a topic creates a new one",
+                    remedy: "set auto.create.topics.enable=false for each broker"))
+        }
+        return found
+    }
+
+    private var disks: [Finding] {
+        condition.reports.flatMap { report in
+            report.directories.compactMap { directory -> Finding? in
+                guard let free = directory.usableBytes, let total = directory.totalBytes,
+                    Double(free) < Double(total) * DoctorChecks.minFreeDiskFraction
+                else { return nil }
+                let left = ProgressMeter.size(Int(free))
+                let size = ProgressMeter.size(Int(total))
+                return Finding(
+                    isRisk: true, kind: "little-space",
+                    text: "the disk of \(directory.path) at broker \(report.node) has \(left) left of \(size)",
+                    remedy: "martlet cluster set log.retention.ms=3d, or enlarge the disk")
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+// `martlet cluster health --node`: checks one node through its admin listener, for probes in containers without an HTTP
+// client.
+
+import Basics
+import Bytes
+import CommandKit
+import Configuration
+import Environment
+import HttpServerIO
+import Reactor
+
+enum NodeHealth {
+    static let options = [
+        OptionSpec(
+            "--node", "Check only the node of this machine, by its admin listener. Exit code 0: healthy, 1: not."),
+        OptionSpec(
+            "--admin", value: "URL",
+            help:
+                "With --node: the admin listener. Default: the variable MARTLET_ADMIN_LISTENER, else http://127.0.0.1:9644."
+        ),
+        OptionSpec(
+            "--probe", value: "NAME", help: "With --node: check whether the node is ready (default), live or started."),
+    ]
+
+    /// How long the node may take to respond.
+    private static let timeoutSeconds = 3
+
+    static func run(_ arguments: Arguments) throws -> Int32 {
+        let json = try arguments.wantsJson()
+        let probe = arguments.value("--probe") ?? "ready"
+        guard ["ready", "live", "started"].contains(probe) else {
+            throw UsageError(description: "--probe \(probe): expected ready, live or started")
+        }
+        let address = try address(arguments)
+        let response = HttpClient.get("/healthz/\(probe)", at: address, seconds: timeoutSeconds)
+        let lines = response?.text.split(separator: "\n").map(String.init) ?? []
+        let text = lines.first ?? "no response from http://\(address)"
+        let isHealthy = response?.status == 200
+        if json {
+            try Json.object([("healthy", .bool(isHealthy)), ("text", .string(text))]).print()
+        } else if !arguments.has("-q") {
+            try TextTable.printText(text.printable + "\n")
+            for warning in lines.dropFirst() { Diagnostics.print(warning) }
+        }
+        return isHealthy ? 0 : Failure.Code.failure.rawValue
+    }
+
+    private static func address(_ arguments: Arguments) throws -> SocketAddress {
+        let key = NodeConfiguration.adminListenerKey
+        var values = parseEnvironment(Process.variables)
+        // In the container image, a mounted configuration file may change the listener address.
+        if ImageDefaults.apply(to: Process.variables) {
+            values += ImageDefaults.configurationFiles.lazy.compactMap { try? BrokerOptions.read($0) }.first ?? []
+        }
+        values.removeAll { $0.key != key }
+        if let given = arguments.value("--admin") {
+            values.append(ConfiguredValue(key: key, value: given, origin: .flag, source: "--admin"))
+        }
+        let found: Listener?
+        do throws(InvalidConfiguration) {
+            found = try NodeConfiguration(values).adminListener
+        } catch {
+            throw UsageError(description: "\(error)")
+        }
+        guard let listener = found else {
+            throw UsageError(description: "\(key) is empty: the node has no admin listener")
+        }
+        return SocketAddress(host: listener.isWildcard ? "127.0.0.1" : listener.host, port: listener.port)
+    }
+}

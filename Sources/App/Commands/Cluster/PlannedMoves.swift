@@ -1,0 +1,178 @@
+// Applies a reassignment plan: prints it, starts the reassignments and waits until they are complete. `reassign`,
+// `drain` and `decommission` use it.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import KafkaProtocol
+import Reactor
+
+struct PlannedMoves: Sendable {
+    static let options = [
+        OptionSpec("--execute", "Apply the plan."),
+        OptionSpec("--dry-run", "Only print the plan. This is the default."),
+        OptionSpec(
+            "--wait", value: "TIME", help: "Wait up to this time for completion. Default: 10m; 0 does not wait."),
+        CommandSpec.outputOption, CommandSpec.headersOption,
+    ]
+
+    let plan: ReassignmentPlan
+    /// Replicas that move to another log directory of their broker.
+    var directories: [DirectoryMove] = []
+    /// Whether partitions may get another number of replicas. If false, the controller rejects a change of the number:
+    /// the plan would be based on outdated metadata.
+    var changesFactor = false
+
+    private var isEmpty: Bool { plan.moves.isEmpty && plan.pending.isEmpty && directories.isEmpty }
+
+    /// The change of each partition with its kind.
+    private var steps: [(move: PlannedReassignment, kind: String)] {
+        plan.moves.map { ($0, $0.copiesData ? "copy" : $0.from.count == $0.to.count ? "leader" : "remove") }
+            + plan.pending.map { ($0, $0.from == $0.to ? "leader" : "in progress") }
+    }
+
+    /// Prints the plan. Returns whether it must be applied.
+    func show(_ session: Session, arguments: Arguments) throws -> Bool {
+        let shouldExecute = arguments.shouldExecute
+        let listing = Listing(
+            steps, .both("TOPIC", key: "topic") { .string($0.move.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.move.partition.partition) },
+            .both("FROM", key: "from") { .nodes($0.move.from) },
+            .both("TO", key: "to") { .nodes($0.move.to) }, .both("WHAT", key: "kind") { .string($0.kind) })
+        if try arguments.wantsJson() {
+            let stuck = plan.stuck.map { stuck in
+                Json.object([
+                    ("topic", .string(stuck.partition.topic)), ("partition", .int(stuck.partition.partition)),
+                    ("reason", .string(stuck.reason)),
+                ])
+            }
+            let directories = directories.map { move in
+                Json.object([
+                    ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
+                    ("node", .int(move.broker.rawValue)), ("folder", .string(move.directory)),
+                ])
+            }
+            let whole = Json.object([
+                ("executed", .bool(shouldExecute)), ("moves", .array(listing.objects)),
+                ("folders", .array(directories)),
+                ("stuck", .array(stuck)),
+            ])
+            try whole.print()
+        } else {
+            var table = listing.table
+            table.rows += directories.map {
+                [
+                    $0.partition.topic, "\($0.partition.partition)", "\($0.broker)", "\($0.broker):\($0.directory)",
+                    "folder",
+                ]
+            }
+            try table.print(arguments)
+        }
+        for (reason, partitions) in stuckByReason {
+            Diagnostics.print("these partitions cannot be moved, since \(reason): \(GroupListing.text(partitions))")
+        }
+        if isEmpty, plan.stuck.isEmpty { session.printDiagnostic("no partition needs a move") }
+        if !shouldExecute, !isEmpty { session.printDiagnostic("nothing was changed; --execute applies the plan") }
+        return shouldExecute
+    }
+
+    /// Partitions that cannot be moved, grouped by reason in the order of the plan.
+    private var stuckByReason: [(reason: String, partitions: [TopicPartition])] {
+        var found: [(reason: String, partitions: [TopicPartition])] = []
+        for stuck in plan.stuck {
+            if let index = found.firstIndex(where: { $0.reason == stuck.reason }) {
+                found[index].partitions.append(stuck.partition)
+            } else {
+                found.append((stuck.reason, [stuck.partition]))
+            }
+        }
+        return found
+    }
+
+    /// Starts the reassignments and waits until they are complete. Returns false if the command does not wait. Moves
+    /// between log directories continue in the background.
+    func execute(_ session: Session, arguments: Arguments) throws -> Bool {
+        // The log directories come first: a broker creates each new replica in the directory that is set for it.
+        for move in directories { try begin(move, session: session) }
+        if !directories.isEmpty {
+            session.printDiagnostic("the moves between log directories have started and continue in the background")
+        }
+        guard !steps.isEmpty else { return true }
+        let targets = plan.moves.map { (partition: $0.partition, replicas: Optional($0.to)) }
+        let begun: [PartitionOutcome] = try session.admin {
+            $0.reassign(targets, changesFactor: changesFactor, completion: $1)
+        }
+        if let error = begun.compactMap(\.error).first { throw Failure(error) }
+        let waitLimit = try arguments.duration("--wait") ?? .seconds(600)
+        guard waitLimit > .zero else {
+            session.printDiagnostic("the reassignments continue in the background; martlet cluster reassign lists them")
+            return false
+        }
+        try awaitCompletion(session, waitLimit: waitLimit)
+        return true
+    }
+
+    private func begin(_ move: DirectoryMove, session: Session) throws {
+        let isNew = plan.moves.contains { $0.partition == move.partition && !$0.from.contains(move.broker) }
+        let begun: Result<Void, ClientError> = session.result { $0.moveReplica(move, completion: $1) }
+        if case .failure(let error) = begun {
+            guard isNew, case .refused(.replicaNotAvailable, _) = error else { throw Failure(error) }
+        }
+        session.printDiagnostic("\(move.partition) moves to \(move.directory) on broker \(move.broker)")
+    }
+
+    private func awaitCompletion(_ session: Session, waitLimit: Duration) throws {
+        let clock = SystemClock()
+        let end = clock.now + waitLimit
+        let own = Set(steps.map(\.move.partition))
+        var reported = -1
+        while true {
+            let moves: [OngoingReassignment] = try session.admin { $0.listReassignments(completion: $1) }
+            let left = moves.count { own.contains($0.partition) }
+            if left != reported {
+                session.printDiagnostic("\(own.count - left) of \(own.count) partitions are complete")
+            }
+            reported = left
+            if left == 0 { return }
+            guard clock.now < end else {
+                throw Failure(
+                    "\(left) reassignments are still in progress; run the same command again to wait for them",
+                    code: .unreachable)
+            }
+            session.wait(.milliseconds(500))
+        }
+    }
+
+    /// Elects the preferred leaders after the reassignments. Returns false if an election has failed.
+    @discardableResult
+    func elect(_ session: Session) throws -> Bool {
+        guard !steps.isEmpty else { return true }
+        let partitions = steps.map(\.move.partition)
+        let outcomes: [PartitionOutcome] = try session.admin {
+            $0.electLeaders(.preferred, partitions: partitions, completion: $1)
+        }
+        let errors = outcomes.compactMap(\.error)
+        for error in errors { Diagnostics.print("martlet: \(error)") }
+        return errors.isEmpty
+    }
+}
+
+extension Arguments {
+    /// Returns argument `index` as a broker id.
+    func node(_ index: Int) throws(UsageError) -> NodeId {
+        let text = try required(index, name: "NODE")
+        guard let id = Int32(text), id >= 0 else { throw UsageError(description: "'\(text)': expected a broker id") }
+        return NodeId(id)
+    }
+
+    /// Parses a list of broker ids such as `1,2,3`.
+    static func nodes(_ text: some StringProtocol) throws(UsageError) -> [NodeId] {
+        let ids = text.split(separator: ",").map { Int32($0) }
+        guard !ids.isEmpty, ids.allSatisfy({ $0 ?? -1 >= 0 }) else {
+            throw UsageError(description: "'\(text)': expected broker ids separated by commas")
+        }
+        return ids.compactMap { $0 }.map(NodeId.init)
+    }
+}

@@ -1,0 +1,225 @@
+// `martlet quota …`: sets, lists and removes client quotas.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+
+package enum QuotaCommand {
+    package static let spec = CommandSpec(
+        name: "quota", summary: "Set, list and remove limits for clients.", subcommands: [set, list, remove])
+
+    /// A quota with its name on the command line and its key in the protocol.
+    private struct Quota {
+        let name: String
+        let key: String
+        /// The text after the limit. For sizes, `ByteSize` adds the unit before it, as in `10MB/s`.
+        let unit: String
+        let option: OptionSpec
+
+        var isSize: Bool { unit == "/s" }
+
+        init(_ name: String, key: String, unit: String, value: String, help: String) {
+            self.name = name
+            self.key = key
+            self.unit = unit
+            option = OptionSpec("--" + name, value: value, help: help)
+        }
+
+        /// Returns a text such as `10MB/s` or `50% of a thread`.
+        func text(_ limit: Double) -> String {
+            let size = isSize ? Int64(exactly: limit).map { ByteSize.exactText($0) } : nil
+            return (size ?? QuotaCommand.text(limit)) + unit
+        }
+    }
+
+    /// The only quota of an IP address.
+    private static let connections = "connection_creation_rate"
+
+    private static let quotas = [
+        Quota(
+            "produce", key: "producer_byte_rate", unit: "/s", value: "BYTES",
+            help: "Bytes per second that producers may send to a broker, such as 10MB."),
+        Quota(
+            "fetch", key: "consumer_byte_rate", unit: "/s", value: "BYTES",
+            help: "Bytes per second that consumers may fetch from a broker, such as 20MB."),
+        Quota(
+            "requests", key: "request_percentage", unit: "% of a thread", value: "PERCENT",
+            help: "Time that a broker spends on requests; 100 is all the time of one thread."),
+        Quota(
+            "topic-changes", key: "controller_mutation_rate", unit: " partitions/s", value: "RATE",
+            help: "Partitions per second that are created and deleted, such as 0.5."),
+        Quota(
+            "connections", key: connections, unit: " connections/s", value: "RATE",
+            help: "New connections per second to a broker; only for IP addresses."),
+    ]
+
+    private static let entityOptions = [
+        OptionSpec("--user", value: "NAME", help: "The user, by the name of its login."),
+        OptionSpec("--default-user", "Every user without a quota of its own."),
+        OptionSpec(
+            "--client-id", value: "ID", help: "The client id; with a user: only the clients of that user with this id."),
+        OptionSpec("--default-client-id", "Every client id without a quota of its own."),
+        OptionSpec("--ip", value: "ADDRESS", help: "The IP address; only for --connections."),
+        OptionSpec("--default-ip", "Every IP address without a quota of its own."),
+    ]
+
+    /// Returns the entity that the options name: a name for each entity type of the protocol, or nil for the default.
+    private static func entity(_ arguments: Arguments) throws(UsageError) -> [String: String?] {
+        var names: [String: String?] = [:]
+        for type in ["user", "client-id", "ip"] {
+            let name = arguments.value("--" + type)
+            let isDefault = arguments.has("--default-" + type)
+            guard name == nil || !isDefault else {
+                throw UsageError(description: "--\(type) and --default-\(type) cannot be combined")
+            }
+            if name != nil || isDefault { names[type] = .some(name) }
+        }
+        guard names["ip"] == nil || names.count == 1 else {
+            throw UsageError(description: "--ip cannot be combined with --user or --client-id")
+        }
+        return names
+    }
+
+    private static func requiredEntity(_ arguments: Arguments) throws(UsageError) -> [String: String?] {
+        let names = try entity(arguments)
+        guard !names.isEmpty else {
+            throw UsageError(
+                description:
+                    "the client is missing; expected --user, --client-id, --ip, or a default such as --default-user")
+        }
+        return names
+    }
+
+    /// Formats a number, omitting the decimal point for integers.
+    private static func text(_ value: Double) -> String { Int64(exactly: value).map { "\($0)" } ?? "\(value)" }
+
+    // MARK: Set
+
+    private static let set = CommandSpec(
+        name: "set", summary: "Set limits. They hold at once, on each broker by itself.",
+        details: """
+            Who exceeds a limit gets its responses, and then has to wait. All clients of a user share the limits of the user; a
+            default counts for each user or client id alone. Where several limits match, the one for the user and the client id comes
+            first, then the one for the user, then the one for the client id.
+            """,
+        options: entityOptions + quotas.map(\.option),
+        examples: [
+            ("martlet quota set --user alice --produce 10MB --fetch 20MB", "limit all clients of a user together"),
+            ("martlet quota set --default-user --requests 50", "limit each user to half of the time of a thread"),
+            ("martlet quota set --default-ip --connections 20", "slow down clients that connect again and again"),
+        ], run: runSet)
+
+    private static func limit(_ quota: Quota, text: String) throws(UsageError) -> Double {
+        let (value, expected): (Double?, String) =
+            if quota.isSize {
+                (ByteSize.bytes(text).map { Double($0) }, "bytes per second, such as 500000, 512K or 10MB")
+            } else if quota.key == connections {
+                (Int32(text, radix: 10).map { Double($0) }, "a whole number above 0")
+            } else {
+                (Double(text), "a number above 0")
+            }
+        guard let value, value > 0, value.isFinite else {
+            throw UsageError(description: "--\(quota.name) \(text): expected \(expected)")
+        }
+        return value
+    }
+
+    @Sendable private static func runSet(_ arguments: Arguments) throws {
+        let names = try requiredEntity(arguments)
+        var values: [String: Double?] = [:]
+        for quota in quotas {
+            guard let text = arguments.value("--" + quota.name) else { continue }
+            guard (quota.key == connections) == (names["ip"] != nil) else {
+                throw UsageError(
+                    description:
+                        "--\(quota.name) is no limit for \(QuotaInfo.text(names)): IP addresses have --connections and no"
+                        + " other")
+            }
+            values[quota.key] = try limit(quota, text: text)
+        }
+        guard !values.isEmpty else {
+            throw UsageError(
+                description: "no limit is given; expected " + quotas.map { "--" + $0.name }.joined(separator: ", "))
+        }
+        let session = try Session(arguments)
+        let wanted = values
+        try session.admin { $0.alterQuotas(of: names, values: wanted, completion: $1) }
+        for quota in quotas {
+            guard let value = wanted[quota.key].flatMap(\.self) else { continue }
+            session.printDiagnostic("\(quota.name) of \(QuotaInfo.text(names)): \(quota.text(value))")
+        }
+    }
+
+    // MARK: List
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List the limits, all or those of some clients.",
+        options: entityOptions + CommandSpec.listOptions,
+        examples: [
+            ("martlet quota list", "print all limits"),
+            ("martlet quota list --user alice", "print those for a user and its client ids"),
+        ], run: runList)
+
+    private static func matchingQuotas(_ session: Session, of names: [String: String?]) throws -> [QuotaInfo] {
+        try session.admin { $0.listQuotas(completion: $1) }
+            .filter { info in names.allSatisfy { type, name in info.names[type].map { $0 == name } ?? false } }
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        let names = try entity(arguments)
+        let rows = try matchingQuotas(try Session(arguments), of: names).flatMap { info in
+            info.values.sorted { $0.key < $1.key }.map { (names: info.names, key: $0.key, value: $0.value) }
+        }
+        typealias Row = (names: [String: String?], key: String, value: Double)
+        let entities: [Listing<Row>.Column] = ["user", "client-id", "ip"].map { type in
+            .table(type.uppercased()) { $0.names[type].map { $0 ?? "(default)" } ?? "-" }
+        }
+        func quota(_ row: Row) -> Quota? { quotas.first { $0.key == row.key } }
+        let others: [Listing<Row>.Column] = [
+            .json("entity") { .object($0.names.sorted { $0.key > $1.key }.map { ($0.key, .optional($0.value)) }) },
+            .both("QUOTA", key: "quota", value: { .string($0.key) }, cell: { quota($0)?.name ?? $0.key }),
+            .both(
+                "LIMIT", key: "limit", value: { .number(text($0.value)) },
+                cell: { quota($0)?.text($0.value) ?? text($0.value) }),
+        ]
+        try Listing(rows, columns: entities + others).print(arguments)
+    }
+
+    // MARK: Remove
+
+    private static let remove = CommandSpec(
+        name: "remove", aliases: ["rm", "delete"], summary: "Remove limits: those that are named, or all.",
+        arguments: "[QUOTA…]",
+        details: "A QUOTA is " + quotas.map(\.name).joined(separator: ", ") + ".", options: entityOptions,
+        examples: [
+            ("martlet quota remove --user alice", "remove all limits of a user"),
+            ("martlet quota remove --user alice fetch", "remove one of them"),
+        ], run: runRemove)
+
+    @Sendable private static func runRemove(_ arguments: Arguments) throws {
+        let names = try requiredEntity(arguments)
+        var wanted: [String] = []
+        for word in arguments.positional {
+            guard let quota = quotas.first(where: { $0.name == word || $0.key == word }) else {
+                throw UsageError(
+                    description: "unknown quota '\(word)'; expected " + quotas.map(\.name).joined(separator: ", "))
+            }
+            wanted.append(quota.key)
+        }
+        let session = try Session(arguments)
+        let present =
+            try matchingQuotas(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
+        let removed = present.filter { wanted.isEmpty || wanted.contains($0) }
+        guard !removed.isEmpty else {
+            throw Failure("there is no such limit for \(QuotaInfo.text(names))", code: .notFound)
+        }
+        try session.admin { admin, done in
+            admin.alterQuotas(
+                of: names, values: Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), completion: done)
+        }
+        let shown = removed.map { key in quotas.first { $0.key == key }?.name ?? key }
+        session.printDiagnostic("removed from \(QuotaInfo.text(names)): \(shown.joined(separator: ", "))")
+    }
+}

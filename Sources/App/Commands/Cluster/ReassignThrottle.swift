@@ -1,0 +1,106 @@
+// Limits the replication traffic of a reassignment (KIP-73). Each involved broker gets the rate, each topic the list of
+// throttled replicas. The command sets them before the reassignments start and removes them when they are complete.
+// After an interruption, the next command or `--clear-throttle` removes them.
+
+import Basics
+import ClientCore
+import CommandKit
+import Configuration
+
+struct ReassignThrottle {
+    private static let rates = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"]
+    private static let leaders = "leader.replication.throttled.replicas"
+    private static let followers = "follower.replication.throttled.replicas"
+
+    static let options = [
+        OptionSpec(
+            "--throttle", value: "BYTES",
+            help: "Limit the replication traffic of each broker to bytes per second, such as 10M."),
+        OptionSpec("--clear-throttle", "Remove the throttle of an interrupted command from the topics, or from all."),
+    ]
+
+    let bytesPerSecond: Int64
+    let moves: [PlannedReassignment]
+
+    /// Makes the throttle for the options. Returns nil without `--throttle`.
+    init?(_ arguments: Arguments, moves: [PlannedReassignment]) throws(UsageError) {
+        guard let text = arguments.value("--throttle") else { return nil }
+        guard let rate = ByteSize.bytes(text), rate > 0 else {
+            throw UsageError(description: "--throttle \(text): expected bytes per second, such as 500000, 512K or 10M")
+        }
+        bytesPerSecond = rate
+        self.moves = moves.filter(\.copiesData)
+    }
+
+    // MARK: Setting
+
+    func begin(_ session: Session) throws {
+        guard !moves.isEmpty else { return }
+        for (topic, moves) in byTopic {
+            let changes = [
+                ConfigChange(ReassignThrottle.leaders, operation: .set, value: replicas(moves) { $0.from }),
+                ConfigChange(
+                    ReassignThrottle.followers, operation: .set,
+                    value: replicas(moves) { move in move.to.filter { !move.from.contains($0) } }),
+            ]
+            try ReassignThrottle.alter(session, resource: .topic(topic), changes: changes)
+        }
+        for broker in brokers {
+            let changes = ReassignThrottle.rates.map {
+                ConfigChange($0, operation: .set, value: String(bytesPerSecond))
+            }
+            try ReassignThrottle.alter(session, resource: .broker(broker), changes: changes)
+        }
+        session.printDiagnostic("replication is limited to \(bytesPerSecond) bytes per second for each broker")
+    }
+
+    /// Removes the throttle that `begin` has set.
+    func end(_ session: Session) throws {
+        try ReassignThrottle.clear(session, topics: byTopic.map(\.topic), brokers: brokers)
+        if !moves.isEmpty { session.printDiagnostic("the throttle was removed") }
+    }
+
+    /// Removes the throttled-replica lists of `topics`, and the rate limit of each of `brokers` that throttles no other
+    /// topic.
+    static func clear(_ session: Session, topics: [String], brokers: [NodeId]) throws {
+        let lists = [leaders, followers].map { ConfigChange($0, operation: .delete, value: nil) }
+        for topic in topics { try alter(session, resource: .topic(topic), changes: lists) }
+        let values = rates.map { ConfigChange($0, operation: .delete, value: nil) }
+        let others = try throttledReplicas(session, except: topics)
+        let needed = brokers.filter { broker in others.contains { $0.includes(broker: broker.rawValue) } }
+        for broker in brokers where !needed.contains(broker) {
+            try alter(session, resource: .broker(broker), changes: values)
+        }
+        guard !needed.isEmpty else { return }
+        let names = needed.map { "\($0)" }.joined(separator: ", ")
+        session.printDiagnostic("the limit of broker \(names) stays, since other topics are throttled there")
+    }
+
+    private static func throttledReplicas(_ session: Session, except names: [String]) throws -> [ThrottledReplicas] {
+        let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
+        let others = topics.map(\.name).filter { !names.contains($0) }.map { ConfigResource.topic($0) }
+        return try [leaders, followers].flatMap { key in
+            try session.values(of: key, for: others).values.compactMap { ThrottledReplicas($0) }
+        }
+    }
+
+    /// Sends the configuration change to any broker, since the affected broker may be stopped.
+    private static func alter(_ session: Session, resource: ConfigResource, changes: [ConfigChange]) throws {
+        try session.admin { $0.alterConfigs(resource, changes: changes, by: .any, completion: $1) }
+    }
+
+    // MARK: Affected replicas
+
+    private var byTopic: [(topic: String, moves: [PlannedReassignment])] {
+        Dictionary(grouping: moves, by: \.partition.topic).sorted { $0.key < $1.key }.map {
+            (topic: $0.key, moves: $0.value)
+        }
+    }
+
+    /// The brokers that send or receive replicas.
+    private var brokers: [NodeId] { Set(moves.flatMap { $0.from + $0.to }).sorted() }
+
+    private func replicas(_ moves: [PlannedReassignment], nodes: (PlannedReassignment) -> [NodeId]) -> String {
+        moves.flatMap { move in nodes(move).map { "\(move.partition.partition):\($0)" } }.joined(separator: ",")
+    }
+}

@@ -1,0 +1,113 @@
+// `martlet token …`: manages delegation tokens, which let applications authenticate as a user without the password.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+
+package enum TokenCommand {
+    package static let spec = CommandSpec(
+        name: "token", summary: "Create, renew, expire and list delegation tokens.",
+        subcommands: [create, renew, expire, list])
+
+    private static let create = CommandSpec(
+        name: "create", aliases: ["add"], summary: "Create a token for your user, and print the login with it.",
+        details: """
+            The output is a line for the properties of a client, which logs in by SCRAM-SHA-256 or SCRAM-SHA-512 with it. Nobody can read
+            the secret of a token again but its owner and who may renew it. A client that has logged in by a token gets no other one.
+            """,
+        options: [
+            OptionSpec("--owner", value: "USER", help: "Create the token for another user, if you may."),
+            OptionSpec("--renewer", value: "USER", help: "A user that may renew the token, too; can be repeated."),
+            OptionSpec(
+                "--max-life", value: "TIME",
+                help: "The time after which nobody can renew the token. Default: that of the cluster."),
+            CommandSpec.outputOption,
+        ],
+        examples: [
+            ("martlet token create >> job.properties", "let a job log in in your name"),
+            ("martlet token create --renewer scheduler --max-life 2d", "let another user renew the token"),
+        ], run: runCreate)
+
+    @Sendable private static func runCreate(_ arguments: Arguments) throws {
+        let lifetime = try arguments.duration("--max-life")
+        let isJson = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let token = try session.admin {
+            $0.createToken(
+                owner: arguments.value("--owner").map(Principal.init(user:)),
+                renewers: arguments.all("--renewer").map(Principal.init(user:)), maxLifetime: lifetime, completion: $1)
+        }
+        let secret = Base64.encode(token.secret)
+        session.printDiagnostic(
+            "token \(token.id) of \(token.owner.name) is valid until \(TimeExpression.text(token.expiresAt)); it can be renewed until "
+                + TimeExpression.text(token.endsAt))
+        if isJson {
+            try Listing([token], columns: columns + [.json("secret") { _ in .string(secret) }]).objects[0].print()
+        } else {
+            try TextTable.printText(
+                "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"\(token.id)\""
+                    + " password=\"\(secret)\" tokenauth=\"true\";\n")
+        }
+    }
+
+    private static var columns: [Listing<DelegationTokenInfo>.Column] {
+        [
+            .both("ID", key: "id") { .string($0.id) },
+            .both("OWNER", key: "owner", value: { .string("\($0.owner)") }, cell: \.owner.name),
+            .json("renewers") { .array($0.renewers.map { .string("\($0)") }) },
+            .table("RENEWERS") { $0.renewers.map(\.name).joined(separator: ",") },
+            .both("EXPIRES", key: "expires") { .string(TimeExpression.text($0.expiresAt)) },
+            .both("ENDS", key: "ends") { .string(TimeExpression.text($0.endsAt)) },
+        ]
+    }
+
+    private static let renew = CommandSpec(
+        name: "renew", summary: "Let a token live longer.", arguments: "ID",
+        options: [OptionSpec("--for", value: "TIME", help: "How long from now on. Default: as long as a new token.")],
+        examples: [("martlet token renew hVq3…", "renew a token for another day")],
+        run: { arguments in
+            try change(arguments, option: "--for") { admin, secret, period, done in
+                admin.renewToken(secret, for: period, completion: done)
+            }
+        })
+
+    private static let expire = CommandSpec(
+        name: "expire", aliases: ["delete", "rm"], summary: "End a token, at once or soon. Its open connections stay.",
+        arguments: "ID",
+        options: [OptionSpec("--in", value: "TIME", help: "The time that the token has left. Default: none.")],
+        examples: [("martlet token expire hVq3…", "delete a token")],
+        run: { arguments in
+            try change(arguments, option: "--in") { admin, secret, period, done in
+                admin.expireToken(secret, after: period, completion: done)
+            }
+        })
+
+    private typealias Change =
+        @Sendable (Admin, [UInt8], Duration?, @escaping ResultHandler<Timestamp>) -> Void
+
+    private static func change(_ arguments: Arguments, option: String, change: @escaping Change) throws {
+        let id = try arguments.only("ID")
+        let period = try arguments.duration(option)
+        let session = try Session(arguments)
+        guard let token = try tokens(session).first(where: { $0.id == id }) else {
+            throw Failure("there is no token \(id) that you may change", code: .notFound)
+        }
+        let end = try session.admin { admin, done in change(admin, token.secret, period, done) }
+        session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(end))")
+    }
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List the tokens that you may see.",
+        options: CommandSpec.listOptions,
+        examples: [("martlet token list", "print your tokens, and those that you may renew")], run: runList)
+
+    private static func tokens(_ session: Session) throws -> [DelegationTokenInfo] {
+        try session.admin { $0.listTokens(completion: $1) }
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        try Listing(tokens(Session(arguments)), columns: columns).print(arguments)
+    }
+}

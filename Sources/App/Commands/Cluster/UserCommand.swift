@@ -1,0 +1,103 @@
+// `martlet user …`: manages SCRAM users.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Reactor
+import Security
+
+package enum UserCommand {
+    package static let spec = CommandSpec(
+        name: "user", summary: "Create, list and delete users with passwords.", subcommands: [create, list, delete])
+
+    private static let mechanismOption = OptionSpec(
+        "--mechanism", value: "NAME", choices: ScramMechanism.allCases.map(\.name),
+        help: "The mechanism. Default: both.")
+
+    private static let create = CommandSpec(
+        name: "create", aliases: ["add", "passwd"], summary: "Create a user, or change its password.",
+        arguments: "NAME",
+        details: """
+            Without --password-file the command makes a password and prints it, which is the only time that it is shown. The cluster
+            keeps no password, but only what it needs to check one (SCRAM).
+            """,
+        options: [
+            OptionSpec(
+                "--password-file", value: "FILE",
+                help: "Read the password from the first line of a file; - is standard input."),
+            mechanismOption,
+            OptionSpec(
+                "--iterations", value: "N", help: "How often the password is hashed, from 4096 to 16384. Default: 8192."
+            ),
+        ],
+        examples: [
+            ("martlet user create alice", "create a user, and print its new password"),
+            ("martlet user create alice --password-file secret.txt", "set the password in a file"),
+        ], run: runCreate)
+
+    private static func mechanisms(_ arguments: Arguments) throws(UsageError) -> [ScramMechanism] {
+        guard let name = arguments.value("--mechanism") else { return ScramMechanism.allCases }
+        guard let mechanism = ScramMechanism(name) else {
+            throw UsageError(description: "--mechanism \(name): expected SCRAM-SHA-256 or SCRAM-SHA-512")
+        }
+        return [mechanism]
+    }
+
+    @Sendable private static func runCreate(_ arguments: Arguments) throws {
+        let name = try arguments.only("NAME")
+        let iterations =
+            try arguments.int("--iterations", in: ScramMechanism.iterations) ?? ScramCredential.defaultIterations
+        let mechanisms = try mechanisms(arguments)
+        let given = try arguments.value("--password-file").map(PasswordFile.password)
+        let generated = PasswordFile.newPassword()
+        let passwords = try mechanisms.map { mechanism in
+            let salt = secureRandomBytes(ScramCredential.saltSize)
+            return NewPassword(
+                mechanism: mechanism.rawValue, salt: salt,
+                saltedPassword: try mechanism.salted(given ?? generated, salt: salt, iterations: iterations),
+                iterations: Int32(clamping: iterations))
+        }
+        let session = try Session(arguments)
+        try session.admin { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
+        session.printDiagnostic("user \(name) can log in with \(mechanisms.map(\.name).joined(separator: " and "))")
+        if given == nil { try TextTable.printText(generated + "\n") }
+    }
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List the users with their mechanisms.",
+        options: CommandSpec.listOptions,
+        examples: [("martlet user list", "print all users")], run: runList)
+
+    private static func users(_ session: Session) throws -> [UserInfo] {
+        try session.admin { $0.listUsers(completion: $1) }
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        let users = try users(try Session(arguments))
+        func mechanism(_ user: UserInfo) -> String {
+            ScramMechanism(rawValue: user.mechanism)?.name ?? "\(user.mechanism)"
+        }
+        try Listing(
+            users,
+            .both("USER", key: "user") { .string($0.name) },
+            .both("MECHANISM", key: "mechanism") { .string(mechanism($0)) },
+            .both("ITERATIONS", key: "iterations") { .int($0.iterations) }
+        ).print(arguments)
+    }
+
+    private static let delete = CommandSpec(
+        name: "delete", aliases: ["rm"], summary: "Delete a user. Its open connections stay.", arguments: "NAME",
+        options: [mechanismOption], examples: [("martlet user delete alice", "delete a user")], run: runDelete)
+
+    @Sendable private static func runDelete(_ arguments: Arguments) throws {
+        let name = try arguments.only("NAME")
+        let session = try Session(arguments)
+        let wanted = try mechanisms(arguments).map(\.rawValue)
+        let removed = try users(session).filter { $0.name == name && wanted.contains($0.mechanism) }.map(\.mechanism)
+        guard !removed.isEmpty else { throw Failure("there is no user \(name)", code: .notFound) }
+        try session.admin { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
+        session.printDiagnostic("deleted user \(name)")
+    }
+}

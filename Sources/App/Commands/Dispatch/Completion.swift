@@ -1,0 +1,210 @@
+// Computes the candidates for the completion scripts of the shells. Commands, options and values come from the command
+// table; topics, groups and brokers come from the cluster. If the cluster does not respond quickly, there are no
+// candidates and no message.
+
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+import Configuration
+import Environment
+import RecordCommands
+
+struct Completion {
+    struct Candidate: Hashable {
+        var word: String
+        var meaning = ""
+    }
+
+    enum Result: Equatable {
+        case candidates([Candidate])
+        /// The shell completes file names.
+        case files
+    }
+
+    /// The kind of a value, derived from its name in the usage of the command.
+    private enum Kind {
+        case none, files, topics, groups, nodes
+        case words([String])
+        case settings(withValue: Bool)
+    }
+
+    /// Timeout of requests to the cluster.
+    private static let timeout = "500ms"
+
+    /// The beginning of the word to complete.
+    private let current: String
+    /// The words between the name of the program and the word to complete.
+    private let before: ArraySlice<String>
+
+    /// All commands of the program.
+    private let known: [CommandSpec]
+
+    init(_ words: [String], of commands: [CommandSpec]) {
+        known = commands
+        current = words.last ?? ""
+        before = words.dropLast()
+    }
+
+    /// Returns the candidates for the last word.
+    func result() -> Result {
+        var rest = before
+        var command: CommandSpec?
+        var path: [String] = []
+        var commands = known
+        while let word = rest.first, let next = commands.first(where: { $0.hasName(word) }) {
+            command = next
+            commands = next.subcommands
+            path.append(next.name)
+            rest = rest.dropFirst()
+        }
+        guard let command else {
+            guard before.isEmpty else { return .candidates([]) }
+            return list(
+                known.map { Candidate(word: $0.name, meaning: $0.summary) }
+                    + ["--help", "--version"].map { Candidate(word: $0) })
+        }
+        guard command.run != nil else {
+            return rest.isEmpty
+                ? list(commands.map { Candidate(word: $0.name, meaning: $0.summary) } + options(command))
+                : .candidates([])
+        }
+        return argument(of: command, path: path, words: rest)
+    }
+
+    private func options(_ command: CommandSpec) -> [Candidate] {
+        command.allOptions.flatMap { option in option.names.map { Candidate(word: $0, meaning: option.help) } }
+    }
+
+    private func list(_ candidates: [Candidate]) -> Result {
+        .candidates(candidates.filter { $0.word.hasPrefix(current) })
+    }
+
+    // MARK: Arguments and options
+
+    private func argument(of command: CommandSpec, path: [String], words: ArraySlice<String>) -> Result {
+        var positional: [String] = []
+        var pendingOption: OptionSpec?
+        var areOptionsOver = false
+        for word in words {
+            if pendingOption != nil {
+                pendingOption = nil
+            } else if word == "--" {
+                areOptionsOver = true
+            } else if !areOptionsOver, word.hasPrefix("-"), word != "-" {
+                pendingOption = word.contains("=") ? nil : command.option(word).flatMap { $0.value == nil ? nil : $0 }
+            } else {
+                positional.append(word)
+            }
+        }
+        if let pendingOption {
+            return values(of: kind(of: pendingOption), prefix: "", path: path, words: words, positional: positional)
+        }
+        if !areOptionsOver, current.hasPrefix("-") {
+            guard let equals = current.firstIndex(of: "="), let option = command.option(String(current[..<equals]))
+            else {
+                return list(options(command))
+            }
+            return values(
+                of: kind(of: option), prefix: String(current[...equals]), path: path, words: words,
+                positional: positional)
+        }
+        let kind = kind(of: command.arguments, at: positional.count)
+        if case .none = kind, current.isEmpty { return list(options(command)) }
+        return values(of: kind, prefix: "", path: path, words: words, positional: positional)
+    }
+
+    private func kind(of option: OptionSpec) -> Kind {
+        guard option.choices.isEmpty else { return .words(option.choices) }
+        // The names of client properties and the keys of records cannot be completed.
+        return ["KEY", "NAME"].contains(option.value) || option.names.contains("-X")
+            ? .none : kind(of: option.value ?? "")
+    }
+
+    /// Returns the kind of argument `index`. The last argument of a usage with … may be repeated.
+    private func kind(of usage: String, at index: Int) -> Kind {
+        // Use only the first of several alternative usages.
+        let words = (usage.firstRange(of: " | ").map { usage[..<$0.lowerBound] } ?? usage[...]).split(separator: " ")
+        if index < words.count { return kind(of: String(words[index])) }
+        guard let last = words.last, last.contains("…") else { return .none }
+        return kind(of: String(last))
+    }
+
+    private func kind(of name: String) -> Kind {
+        let name = name.drop { $0 == "[" }
+        if name.hasPrefix("TOPIC") { return .topics }
+        if name.hasPrefix("GROUP") { return .groups }
+        if name.hasPrefix("NODE") || name.hasPrefix("ID") { return .nodes }
+        if name.hasPrefix("KEY") { return .settings(withValue: name.hasPrefix("KEY=VALUE")) }
+        if ["FILE", "DIR", "FOLDER", "server.properties"].contains(where: name.hasPrefix) { return .files }
+        guard name.contains("|") else { return .none }
+        return .words(name.split(separator: "|").map(String.init))
+    }
+
+    // MARK: Values
+
+    private func values(
+        of kind: Kind, prefix: String, path: [String], words: ArraySlice<String>, positional: [String]
+    ) -> Result {
+        let found: [Candidate]
+        switch kind {
+        case .none: found = []
+        case .nodes where path.first != "cluster": found = []
+        case .files: return .files
+        case .words(let choices): found = choices.map { Candidate(word: $0) }
+        case .settings(let withValue): found = settings(path, withValue: withValue)
+        case .topics, .groups, .nodes:
+            found = names(kind, path: path, words: words).filter { !positional.contains($0.word) }
+        }
+        return list(found.map { Candidate(word: prefix + $0.word, meaning: $0.meaning) })
+    }
+
+    /// Returns configuration keys such as `retention.ms=`, or the values of a key with a fixed set of values.
+    private func settings(_ path: [String], withValue: Bool) -> [Candidate] {
+        let table: KeyTable = path.first == "group" ? .group : path.first == "topic" ? .topic : .broker
+        guard withValue else { return table.keys.map { Candidate(word: $0.name, meaning: $0.summary) } }
+        if let equals = current.firstIndex(of: "="), let key = table[String(current[..<equals])] {
+            let choices: [String] =
+                switch key.range {
+                case .oneOf(let choices): choices
+                default: key.kind == .bool ? ["true", "false"] : []
+                }
+            return choices.map { Candidate(word: "\(key.name)=\($0)") }
+        }
+        // Keys that a node reads only at its start cannot be changed at run time.
+        return table.keys.filter { $0.mode != .readOnly || path.first != "cluster" }.map {
+            Candidate(word: $0.name + "=", meaning: $0.summary)
+        }
+    }
+
+    /// Returns names from the cluster. Names that a shell would need quotes for are left out.
+    private func names(_ kind: Kind, path: [String], words: ArraySlice<String>) -> [Candidate] {
+        guard let list = known.first(where: { $0.name == "topic" })?.subcommands.first(where: { $0.name == "list" }),
+            let connection = connectionArguments(path, words: words),
+            let arguments = try? Arguments(
+                list, path: [], tokens: (connection + ["--timeout", Completion.timeout, "-q"])[...]),
+            let session = try? Session(arguments)
+        else { return [] }
+        let names: [String]? =
+            switch kind {
+            case .topics: try? session.admin { $0.listTopics(completion: $1) }.filter { !$0.isInternal }.map(\.name)
+            case .groups: try? session.admin { $0.listGroups(completion: $1) }.map(\.id)
+            default: try? session.admin { $0.describeNodes(completion: $1) }.map { "\($0.broker.id)" }
+            }
+        let plain = (names ?? []).filter { name in
+            name.unicodeScalars.allSatisfy {
+                $0.properties.isAlphabetic || $0.properties.numericType != nil || "._-:/@+".unicodeScalars.contains($0)
+            }
+        }
+        return plain.map { Candidate(word: $0) }
+    }
+
+    /// Returns the connection options of the partial command line. Returns nil if it cannot be parsed, to avoid
+    /// querying the wrong cluster.
+    private func connectionArguments(_ path: [String], words: ArraySlice<String>) -> [String]? {
+        var command: CommandSpec?
+        for name in path { command = (command?.subcommands ?? known).first { $0.name == name } }
+        // The word to complete may be the value of an option.
+        return command.flatMap { try? Arguments($0, path: path, tokens: words + [current]) }?.connectionArguments
+    }
+}

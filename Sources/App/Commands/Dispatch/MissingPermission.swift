@@ -1,0 +1,106 @@
+// Explains an authorization failure: the principal, the denied operation, and the `martlet acl add` command that grants
+// it.
+
+import Acl
+import Basics
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+struct MissingPermission {
+    private let path: String
+    private let type: ResourceType
+    private let name: String?
+    /// The topic and group of a command that consumes as a group member.
+    private let membership: (topic: String, group: String)?
+
+    /// Returns nil unless `code` is an authorization error. `text` is the broker's message, which names the resource.
+    init?(_ code: ErrorCode, text: String, arguments: Arguments) {
+        path = arguments.path.joined(separator: " ")
+        switch code {
+        case .topicAuthorizationFailed: type = .topic
+        case .groupAuthorizationFailed: type = .group
+        case .transactionalIdAuthorizationFailed: type = .transactionalId
+        // A producer without write access to any topic is denied a producer ID, which is reported as a cluster
+        // authorization error.
+        case .clusterAuthorizationFailed:
+            type = Self.operations[.topic]?[.write]?.contains(path) ?? false ? .topic : .cluster
+        default: return nil
+        }
+        let named =
+            arguments.resourceNames.first(where: text.contains)
+            ?? (type == .topic ? arguments.resourceNames.first : nil)
+        // The broker does not reveal which of a streams group's topics was denied.
+        name = text.contains("group uses topics") ? nil : named
+        let topic = type == .topic ? name : arguments.positional.first
+        membership =
+            if ["consume", "work"].contains(path), let topic, !topic.hasPrefix("^"), let group = arguments.value("-g") {
+                (topic, group)
+            } else {
+                nil
+            }
+    }
+
+    /// The ACL operation that each command needs. Unlisted commands need Describe.
+    private static let operations: [ResourceType: [AccessOperation: Set<String>]] = [
+        .topic: [
+            .read: [
+                "consume", "work", "bench consume", "topic grep", "topic export", "group reset", "group delete-offsets",
+                "dlq peek",
+                "dlq redrive", "scheduled list",
+            ],
+            .write: ["produce", "bench produce", "topic import", "transaction abort"],
+            .create: ["topic create"],
+            .delete: ["topic delete", "topic delete-records", "dlq purge", "scheduled cancel"],
+            .alter: ["topic add-partitions"], .alterConfigs: ["topic set", "topic unset"],
+            .describeConfigs: ["topic settings"],
+        ],
+        .group: [
+            .read: ["consume", "work", "group reset"], .delete: ["group delete", "group delete-offsets"],
+            .alterConfigs: ["group set", "group unset"], .describeConfigs: ["group settings"],
+        ],
+        .transactionalId: [.write: ["produce", "topic import", "transaction abort"]],
+        .cluster: [
+            .create: ["topic create"],
+            .alter: [
+                "acl add", "acl remove", "user create", "user delete", "cluster reassign", "cluster elect",
+                "cluster drain",
+                "cluster decommission",
+            ],
+            .alterConfigs: ["cluster set", "cluster unset", "quota set", "quota remove"],
+            .describeConfigs: ["cluster settings", "quota list"],
+        ],
+    ]
+
+    private var operation: AccessOperation {
+        if type == .cluster, case let words = path.split(separator: " "),
+            ["amqp", "exchange", "queue"].contains(words.first)
+        {
+            let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(words.last)
+            return reads ? .describeConfigs : .alterConfigs
+        }
+        let found = (Self.operations[type] ?? [:]).first { $0.value.contains(path) }
+        return found?.key ?? .describe
+    }
+
+    /// The `martlet acl add` options that follow the user name.
+    private var options: String {
+        let option = "--" + AclCommand.cliName(type)
+        guard type != .cluster else { return "--operation \(AclCommand.cliName(operation)) \(option)" }
+        let resource = "\(option) \(name?.shellWord ?? "NAME")"
+        if type == .topic, operation == .write { return "--producer \(resource)" }
+        // A group member needs both topic and group permissions.
+        if let membership {
+            return "--consumer --topic \(membership.topic.shellWord) --group \(membership.group.shellWord)"
+        }
+        return "--operation \(AclCommand.cliName(operation)) \(resource)"
+    }
+
+    func text(for user: String?, code: ErrorCode) -> String {
+        var resource = type == .cluster ? "the cluster" : "\(AclCommand.cliName(type)) \(name?.printable ?? "")"
+        if type == .topic, name == nil, path.hasPrefix("group ") { resource = "a topic that the group uses" }
+        let who = user?.printable ?? "this client"
+        return "\(who) may not \(AclCommand.cliName(operation)) \(resource) (\(code)); an administrator allows it by: "
+            + "martlet acl add --allow \(user?.shellWord ?? "USER") \(options)"
+    }
+}

@@ -1,0 +1,230 @@
+// `martlet group …`: lists groups, their members and their lag, and resets or deletes committed offsets.
+
+import AdminClient
+import Basics
+import ClientCore
+package import CommandKit
+import KafkaProtocol
+import Reactor
+
+package enum GroupCommand {
+    package static let spec = CommandSpec(
+        name: "group", summary: "List, describe, explain, pause, reset and delete groups.",
+        subcommands: [
+            list, describe, members, SettingsCommand.group.settings, SettingsCommand.group.set,
+            SettingsCommand.group.unset,
+            GroupExplain.spec, GroupPause.pause, GroupPause.resume, GroupReset.spec, delete,
+            deleteOffsets,
+        ])
+
+    /// The states and types of groups.
+    private static let states = [
+        "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
+    ]
+    private static let types = ["classic", "consumer", "share", "streams"]
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List groups.",
+        options: CommandSpec.listOptions + [
+            OptionSpec(
+                "--state", "--states", value: "STATE,…", choices: states,
+                help: "List only groups in these states, such as Stable or Empty."),
+            OptionSpec(
+                "--type", "--types", value: "TYPE,…", choices: types, help: "List only groups of these types."),
+            OptionSpec("--internal", "List the groups that remember which dead letters came back, too."),
+        ],
+        examples: [
+            ("martlet group list", "list all groups"),
+            ("martlet group list --state Empty", "list groups without members"),
+        ],
+        run: runList)
+
+    private static let describe = CommandSpec(
+        name: "describe", summary: "Show the lag of groups for each partition.", arguments: "GROUP…",
+        details: """
+            LAG-TIME is the age of the first record that the group has not committed. RATE is the number of records that it
+            commits per second, ETA the time until it reaches the end. Both need two samples, so the command takes the time of
+            --sample. For a share group, CURRENT-OFFSET is that of the first record that is not finished.
+            Below the table stands why the group is behind, if its coordinator knows it. A terminal does not show the ids of members, which
+            martlet group members prints.
+            """,
+        options: CommandSpec.listOptions + GroupLagOptions.all + [
+            OptionSpec("--members", "Show the members with their assignments instead."),
+            OptionSpec("--group", value: "GROUP", help: "A group, like the argument. May be repeated."), allGroups,
+        ],
+        examples: [
+            ("martlet group describe readers", "show the lag of a group"),
+            ("martlet group describe readers --watch", "update it every two seconds"),
+        ],
+        run: { arguments in
+            if arguments.has("--members") { return try runMembers(arguments) }
+            try GroupLagOptions.run(arguments) { session in try groups(arguments, session: session) }
+        })
+
+    private static let members = CommandSpec(
+        name: "members", summary: "Show the members of groups with their assignments.", arguments: "GROUP…",
+        details: """
+            LAST-HEARD is the time since the last heartbeat of a member. (stale): more than half of its session timeout.
+            Members of a streams group have tasks, such as 1_2 for partition 2 of subtopology 1. TARGET has the active ones that a
+            member shall have after the present rebalance. With -o json the topology is printed, too.
+            """,
+        options: CommandSpec.listOptions + [allGroups],
+        examples: [("martlet group members readers", "show the members of a group")],
+        run: runMembers)
+
+    private static let delete = CommandSpec(
+        name: "delete", summary: "Delete empty groups with their offsets.", arguments: "GROUP…",
+        details: "If a group cannot be deleted, the command prints the error and continues with the next group.",
+        options: [CommandSpec.yesOption, allGroups],
+        examples: [
+            ("martlet group delete readers -y", "delete a group without confirmation"),
+            ("martlet group delete --all-groups", "delete all empty groups"),
+        ],
+        runForCode: runDelete)
+
+    private static let deleteOffsets = CommandSpec(
+        name: "delete-offsets", aliases: ["offset-delete"],
+        summary: "Delete the committed offsets of topics that no member reads.",
+        arguments: "GROUP TOPIC[:PARTITION,…]…",
+        examples: [("martlet group delete-offsets readers logs:0,1", "delete the offsets of two partitions")],
+        run: runDeleteOffsets)
+
+    private static let allGroups = OptionSpec("--all-groups", "Select all groups instead of arguments.")
+
+    /// Returns the groups from the arguments, or all groups with `--all-groups`.
+    private static func groups(_ arguments: Arguments, session: Session) throws -> [String] {
+        guard arguments.has("--all-groups") else { return try groups(arguments) }
+        guard arguments.positional.isEmpty, arguments.all("--group").isEmpty else {
+            throw UsageError(description: "GROUP and --all-groups cannot be combined")
+        }
+        return try session.allGroups()
+    }
+
+    static func groups(_ arguments: Arguments) throws(UsageError) -> [String] {
+        let names = arguments.positional + arguments.all("--group")
+        guard !names.isEmpty else { throw UsageError(description: "GROUP is missing") }
+        return names
+    }
+
+    // MARK: Running
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        _ = try arguments.wantsJson()
+        let states = try arguments.choices("--state", of: states)
+        let types = try arguments.choices("--type", of: types)
+        let session = try Session(arguments)
+        var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
+        if !arguments.has("--internal") { found.removeAll(where: \.isRedriveGroup) }
+        if found.isEmpty { session.printDiagnostic("no group matches") }
+        let paused = try session.pausedGroups(of: found.map(\.id))
+        try GroupListing.list(found, paused: paused).print(arguments)
+    }
+
+    @Sendable private static func runMembers(_ arguments: Arguments) throws {
+        let json = try arguments.wantsJson()
+        let session = try Session(arguments)
+        for name in try groups(arguments, session: session) {
+            let coordinator = session.coordinator(of: name)
+            let group: DescribedGroup = try session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+            // Only Martlet coordinators support this request.
+            let history = (try? session.history(coordinator)) ?? GroupHistory()
+            try GroupListing.members(group, history: history).print(arguments) {
+                GroupListing.document(group, history: history, members: $0)
+            }
+            if !json, let note = GroupTasks.note(group, history: history) { session.printDiagnostic(note) }
+        }
+    }
+
+    @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
+        let session = try Session(arguments)
+        let names = try groups(arguments, session: session)
+        guard !names.isEmpty else { return 0 }
+        let marked = names.compactMap { RedriveGroup.topic(of: $0) }.filter {
+            (try? DeadLetterTopic($0, client: session)) != nil
+        }
+        let loss =
+            marked.isEmpty
+            ? "" : " All dead letters of \(marked.joined(separator: ", ")) will wait again, also those that are back."
+        try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
+        return try session.forEachGroup(names) { name in
+            let coordinator = session.coordinator(of: name)
+            try session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
+            session.printDiagnostic("deleted group \(name)")
+        }
+    }
+
+    @Sendable private static func runDeleteOffsets(_ arguments: Arguments) throws {
+        let group = try arguments.required(0, name: "GROUP")
+        let scope = try TopicScope(arguments.positional.dropFirst())
+        guard !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
+        let session = try Session(arguments)
+        let coordinator = session.coordinator(of: group)
+        let partitions = try scope.partitions(session)
+        if try session.isShareGroup(coordinator) {
+            guard !scope.namesPartitions else {
+                throw Failure(
+                    "group '\(group)' is a share group, which forgets whole topics only; leave the partitions out",
+                    code: .usage)
+            }
+            return try deleteShareOffsets(
+                group, coordinator: coordinator, topics: Array(Set(partitions.map(\.topic))).sorted(), session: session)
+        }
+        let outcomes: [OffsetOutcome] = try session.admin {
+            $0.deleteOffsets(coordinator.value, partitions: partitions, completion: $1)
+        }
+        for outcome in outcomes where outcome.code.isError {
+            throw Failure(.refused(outcome.code, "\(outcome.partition): \(outcome.code.message)"))
+        }
+        session.printDiagnostic(
+            "deleted the offsets of group \(group) for \(GroupListing.text(outcomes.map(\.partition)))")
+    }
+
+    /// Share group offsets can be deleted only for whole topics.
+    private static func deleteShareOffsets(
+        _ group: String, coordinator: Confined<CoordinatorClient>, topics: [String], session: Session
+    ) throws {
+        let result: Result<[Admin.Outcome], ClientError> = session.result {
+            $0.deleteShareOffsets(coordinator.value, topics: topics, completion: $1)
+        }
+        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
+        for outcome in try session.value(result) {
+            if case .refused(.unknownTopicOrPartition, _)? = outcome.error {
+                throw Failure("share group '\(group)' has no offsets of topic '\(outcome.name)'", code: .notFound)
+            }
+            if let error = outcome.error { throw Failure(error) }
+        }
+        session.printDiagnostic("deleted the offsets of share group \(group) for \(topics.joined(separator: ", "))")
+    }
+}
+
+extension Session {
+    /// Returns the sorted IDs of all consumer, share and streams groups. Groups that track dead-letter redrive progress
+    /// are included only for exports, because changing them would make redriven records pending again.
+    func allGroups(includingRedriveGroups: Bool = false) throws -> [String] {
+        let found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
+        return found.filter { $0.protocolType.isEmpty || ["consumer", "share", "streams"].contains($0.protocolType) }
+            .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
+    }
+
+    /// Calls `body` for each group and returns the exit code. If one of several groups fails, the error is printed and
+    /// the next group follows. An interruption skips the remaining groups.
+    func forEachGroup(_ groups: [String], unless interruption: Interruption? = nil, body: (String) throws -> Void)
+        throws -> Int32
+    {
+        var code: Int32 = 0
+        for (index, group) in groups.enumerated() {
+            if interruption?.isInterrupted ?? false {
+                Diagnostics.print(
+                    "martlet: interrupted; these groups were not changed: \(groups[index...].joined(separator: ", "))")
+                return Failure.Code.failure.rawValue
+            }
+            do {
+                try body(group)
+            } catch  where groups.count > 1 {
+                Diagnostics.print("martlet: group \(group): \(error)")
+                code = Failure.exitCode(of: error)
+            }
+        }
+        return code
+    }
+}

@@ -1,0 +1,65 @@
+// Samples a group's lag for CLI output, with rates since the first sample and, for share groups, the states of
+// unfinished records.
+
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+
+/// Fetches the lag of a group repeatedly. Owner: the main thread.
+struct GroupLagSampler {
+    struct Report {
+        var lag: GroupLagReport
+        /// Why the records of a share group are not finished.
+        var shares = ShareReport()
+    }
+
+    private let session: Session
+    private let coordinator: Confined<CoordinatorClient>
+    private var samples = LagSamples()
+
+    init(_ session: Session, coordinator: Confined<CoordinatorClient>) {
+        self.session = session
+        self.coordinator = coordinator
+    }
+
+    /// Returns the current lag, for `topics` only if there are any.
+    mutating func fetchLag(topics: [String] = []) throws -> Report {
+        var report = Report(
+            lag: try Failure.wrapping { try GroupLagReport(coordinator, client: session, topics: topics) })
+        samples.addRates(to: &report.lag.partitions, at: SystemClock().now)
+        if report.lag.group.type == "share" { report.shares = try session.shareReport(of: report.lag.group.id) }
+        return report
+    }
+}
+
+extension [ShareOffset] {
+    var offsets: [TopicPartition: Offset] { Dictionary(map { ($0.partition, $0.start) }) { first, _ in first } }
+}
+
+extension Session {
+    /// Returns whether the group is a share group. False for a group that does not exist.
+    func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool {
+        if let type = try type(of: coordinator) { return type == "share" }
+        // The group of a queue that only AMQP clients consume has an offset, but no member has created it.
+        let offsets: [ShareOffset]? = try? admin { admin, done in
+            coordinator.value.key.hasPrefix("queue")
+                ? admin.shareOffsets(coordinator.value, completion: done) : done(.success([]))
+        }
+        return offsets?.isEmpty == false
+    }
+
+    /// Returns the type of a group; nil if it does not exist.
+    func type(of coordinator: Confined<CoordinatorClient>) throws -> String? {
+        let found: Result<DescribedGroup, ClientError> = result { $0.describeGroup(coordinator.value, completion: $1) }
+        if case .failure(.refused(.groupIdNotFound, _)) = found { return nil }
+        return try value(found).type
+    }
+
+    func shareOffsets(_ coordinator: Confined<CoordinatorClient>) throws -> [ShareOffset] {
+        try admin { $0.shareOffsets(coordinator.value, completion: $1) }
+    }
+}

@@ -1,0 +1,76 @@
+// The options and the loop of `group describe` and `offsets -g`, which print the lag once or repeatedly.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Environment
+import Reactor
+
+enum GroupLagOptions {
+    static let all = [
+        OptionSpec(
+            "--sample", value: "TIME", help: "Time between the two samples for rates; 0 takes only one. Default: 1s."),
+        OptionSpec("-w", "--watch", "Repeat every --interval until interrupted."),
+        OptionSpec("--interval", value: "TIME", help: "Interval of --watch. Default: 2s."),
+        OptionSpec(
+            "--sort", value: "ORDER", choices: ["name", "lag"], help: "Sort by name (default) or by lag, highest first."
+        ),
+        OptionSpec("--topics", value: "TOPIC,…", help: "Show only these topics."),
+    ]
+
+    /// Prints the lag in `topics` and those of `--topics`, or in all if there are none.
+    static func run(_ arguments: Arguments, topics: [String] = [], groups: (Session) throws -> [String]) throws {
+        let json = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let topics = topics + arguments.all("--topics").flatMap { $0.split(separator: ",").map(String.init) }
+        let sample = try arguments.duration("--sample") ?? .seconds(1)
+        let interval = try arguments.duration("--interval") ?? .seconds(2)
+        let byLag = try sortsByLag(arguments)
+        var samplers = try groups(session).map { GroupLagSampler(session, coordinator: session.coordinator(of: $0)) }
+        var isFirst = true
+        while true {
+            var reports = try fetchReports(&samplers, topics: topics)
+            if isFirst, sample > .zero, !arguments.has("--watch") {
+                session.wait(sample)
+                reports = try fetchReports(&samplers, topics: topics)
+            }
+            isFirst = false
+            if byLag { for index in reports.indices { reports[index].lag.partitions.sort { $0.lag > $1.lag } } }
+            let text =
+                json
+                ? Json.array(reports.map(GroupListing.lagDocument)).text + "\n"
+                : reports.map { GroupListing.lag($0.lag).table.text(withHeadings: !arguments.has("--no-headers")) }
+                    .joined(
+                        separator: "\n")
+            let repeats = arguments.has("--watch")
+            // A terminal shows only the newest report; other outputs get all of them.
+            try TextTable.printText(repeats && StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J" + text : text)
+            if !json { for note in reports.compactMap(GroupListing.note) { session.printDiagnostic(note) } }
+            let found = Set(reports.flatMap(\.lag.partitions).map(\.partition.topic))
+            for topic in topics where !found.contains(topic) {
+                session.printDiagnostic(
+                    "no offsets of topic '\(topic)'; without a topic, all that the group reads are printed")
+            }
+            guard repeats else { return }
+            session.wait(interval)
+        }
+    }
+
+    private static func fetchReports(_ samplers: inout [GroupLagSampler], topics: [String]) throws -> [GroupLagSampler
+        .Report]
+    {
+        var reports: [GroupLagSampler.Report] = []
+        for index in samplers.indices { reports.append(try samplers[index].fetchLag(topics: topics)) }
+        return reports
+    }
+
+    private static func sortsByLag(_ arguments: Arguments) throws(UsageError) -> Bool {
+        switch arguments.value("--sort") {
+        case nil, "name": false
+        case "lag": true
+        case let other?: throw UsageError(description: "--sort \(other): expected name or lag")
+        }
+    }
+}

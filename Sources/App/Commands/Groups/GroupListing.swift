@@ -1,0 +1,170 @@
+// Formats groups, members and lag as tables and JSON.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Reactor
+
+enum GroupListing {
+    // MARK: Lag
+
+    /// Returns a message to print beside the table, or nil.
+    static func note(_ watched: GroupLagSampler.Report) -> String? {
+        let report = watched.lag
+        if let topic = report.group.redriveTopic {
+            return
+                "group \(report.group.id): its offsets mark the dead letters of \(topic) that were brought back; leave it as it is"
+        }
+        if let note = GroupTasks.note(report.group, history: report.history) { return note }
+        let lag = report.lag
+        let isRead = !report.group.members.isEmpty
+        let behind = report.partitions.count { $0.lag > 0 }
+        let notes =
+            (behind > 1 ? ["\(lag) records wait in \(behind) partitions"] : []) + uncommittedPartitionNotes(report)
+            + watched.shares.notes
+            + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.stalls.map(\.text)
+            + report.stalls.prefix(1).map { $0.advice(for: report.group.id.printable) }
+            + (lag > 0 && !isRead && report.stalls.isEmpty ? ["it has no members; start its consumers"] : [])
+        return notes.isEmpty ? nil : notes.map { "group \(report.group.id): \($0)" }.joined(separator: "\n")
+    }
+
+    /// Explains the lag of partitions that have no committed offset.
+    private static func uncommittedPartitionNotes(_ report: GroupLagReport) -> [String] {
+        let partitions = report.unstarted
+        guard let first = partitions.first else { return [] }
+        let records = partitions.reduce(0) { $0 + $1.lag }
+        let place = partitions.count == 1 ? "\(first.partition)" : "\(partitions.count) partitions"
+        return [
+            "it has committed nothing in \(place), so all \(records) records there count; with auto.offset.reset=latest it leaves them "
+                + "out"
+        ]
+    }
+
+    static func lag(_ report: GroupLagReport) -> Listing<GroupLagReport.Partition> {
+        typealias Column = Listing<GroupLagReport.Partition>.Column
+        func time(_ heading: String, _ key: String, _ time: KeyPath<GroupLagReport.Partition, Duration?>) -> Column {
+            .both(
+                heading, key: key, value: { $0[keyPath: time].map(seconds) ?? .null },
+                cell: { $0[keyPath: time].map(TimeExpression.text) ?? "-" })
+        }
+        // Member IDs would wrap terminal lines, so they appear only in JSON and redirected output.
+        let id = { (row: GroupLagReport.Partition) in Json.optional(row.reader?.id) }
+        let member: Column =
+            StandardStream.output.isTerminal
+            ? .json("member", value: id) : .both("CONSUMER-ID", key: "member", value: id)
+        return Listing(
+            report.partitions, .table("GROUP") { _ in report.group.id },
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("CURRENT-OFFSET", key: "committed") { .optional($0.position.committed?.rawValue) },
+            .json("start") { .int($0.position.start.rawValue) },
+            .both("LOG-END-OFFSET", key: "end") { .int($0.position.end.rawValue) },
+            .both("LAG", key: "lag") { .int($0.lag) }, time("LAG-TIME", "lag_seconds", \.age),
+            .both("RATE", key: "read_rate") { $0.readRate.map(rate) ?? .null },
+            .json("write_rate") { $0.writeRate.map(rate) ?? .null },
+            time("ETA", "eta_seconds", \.timeLeft), member, .both("HOST", key: "host") { .optional($0.reader?.host) },
+            .both("CLIENT-ID", key: "client") { .optional($0.reader?.clientId) })
+    }
+
+    static func lagDocument(_ watched: GroupLagSampler.Report) -> Json {
+        let report = watched.lag
+        return .object(
+            [
+                ("group", .string(report.group.id)), ("type", .string(report.group.type)),
+                ("state", .string(report.group.state)), ("paused", .bool(report.isPaused)), ("lag", .int(report.lag)),
+                ("partitions", .array(lag(report).objects)),
+                ("standstills", .array(report.stalls.map { .string($0.text) })),
+            ]
+                + (report.group.type == "share"
+                    ? watched.shares.fields : GroupTasks.fields(report.group, history: report.history)))
+    }
+
+    private static func rate(_ value: Double) -> Json {
+        // Groups may commit any offset, so the rate may exceed the range of Int64.
+        let tenths = Int64(exactly: (value * 10).rounded()) ?? .max
+        return .number("\(tenths / 10).\(tenths % 10)")
+    }
+
+    private static func seconds(_ duration: Duration) -> Json {
+        let milliseconds = duration.wholeMilliseconds
+        let rest = String(milliseconds % 1000)
+        return .number("\(milliseconds / 1000)." + String(repeating: "0", count: 3 - rest.count) + rest)
+    }
+
+    // MARK: Lists
+
+    static func list(_ groups: [ListedGroup], paused: Set<String>) -> Listing<ListedGroup> {
+        Listing(
+            groups, .both("GROUP", key: "group") { .string($0.id) },
+            .both("TYPE", key: "type", value: { .string($0.type) }, cell: { dash($0.type) }),
+            .both("PROTOCOL", key: "protocol", value: { .string($0.protocolType) }, cell: { dash($0.protocolType) }),
+            .both(
+                "STATE", key: "state", value: { .string($0.state) },
+                cell: { dash($0.state) + (paused.contains($0.id) ? " (paused)" : "") }),
+            .both("COORDINATOR", key: "coordinator") { .int($0.coordinator.rawValue) },
+            .json("paused") { .bool(paused.contains($0.id)) }
+        )
+    }
+
+    static func members(_ group: DescribedGroup, history: GroupHistory) -> Listing<DescribedMember> {
+        func lastHeartbeatText(_ member: DescribedMember) -> String {
+            let known = history.members[member.id]
+            return (known?.timeSinceHeartbeat.map { TimeExpression.text($0) } ?? "-")
+                + (known?.isStale == true ? " (stale)" : "")
+        }
+        func names(_ partitions: [TopicPartition]) -> Json { .array(partitions.map { .string("\($0)") }) }
+        let isStreams = group.type == "streams"
+        let common: [Listing<DescribedMember>.Column] = [
+            .table("GROUP") { _ in group.id },
+            .both(isStreams ? "MEMBER-ID" : "CONSUMER-ID", key: "member") { .string($0.id) },
+            .both("INSTANCE-ID", key: "instance") { .optional($0.instanceId) },
+            .both("HOST", key: "host") { .string($0.host) },
+            .both("CLIENT-ID", key: "client") { .string($0.clientId) }, .json("rack") { .optional($0.rack) },
+            .json("classic") { .bool($0.isClassic) },
+            isStreams
+                ? .table("PROCESS") { dash($0.streams?.process ?? "") }
+                : .table("PROTOCOL") { group.type == "share" ? "share" : $0.isClassic ? "classic" : "consumer" },
+            .both("EPOCH", key: "epoch") { $0.epoch < 0 ? .null : .int($0.epoch) },
+            .json("topics") { .array($0.subscription.map(Json.string)) }, .json("pattern") { .optional($0.pattern) },
+            .json("assigned") { names($0.assigned) },
+            .both(
+                "LAST-HEARD", key: "last_heard_seconds",
+                value: { history.members[$0.id]?.timeSinceHeartbeat.map(seconds) ?? .null }, cell: lastHeartbeatText),
+            .json("stale") { history.members[$0.id].map { .bool($0.isStale) } ?? .null },
+            .json("target") { $0.target.map(names) ?? .null },
+        ]
+        let assignment: [Listing<DescribedMember>.Column] = [
+            .table("PARTITIONS") { "\($0.assigned.count)" }, .table("ASSIGNMENT") { dash(text($0.assigned)) },
+        ]
+        return Listing(
+            group.members.sorted { $0.id < $1.id }, columns: common + (isStreams ? GroupTasks.columns : assignment))
+    }
+
+    static func document(_ group: DescribedGroup, history: GroupHistory, members: Json) -> Json {
+        .object(
+            [
+                ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
+                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
+                ("members", members),
+            ] + GroupTasks.fields(group, history: history))
+    }
+
+    /// Returns a text such as `logs:0,1,2 users:0`.
+    static func text(_ partitions: [TopicPartition]) -> String {
+        var parts: [String] = []
+        var topic: String?
+        for partition in partitions.sorted() {
+            if partition.topic == topic {
+                parts[parts.count - 1] += ",\(partition.partition)"
+            } else {
+                parts.append("\(partition.topic):\(partition.partition)")
+                topic = partition.topic
+            }
+        }
+        return parts.joined(separator: " ")
+    }
+
+    private static func dash(_ text: String) -> String { text.isEmpty ? "-" : text }
+}

@@ -1,0 +1,147 @@
+// `martlet group pause` and `resume`. Members of a paused group keep their membership but have no partitions. `group
+// reset --fence` pauses a group while it commits offsets.
+//
+// Invariant: a `--fence` pause always expires, so the group resumes even if this process is killed. Any earlier pause
+// is restored afterward.
+
+import AdminClient
+import Basics
+import ClientCore
+import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+import Synchronization
+
+enum GroupPause {
+    static let pause = CommandSpec(
+        name: "pause", summary: "Revoke all partitions from the members of groups for some time.", arguments: "GROUP…",
+        details: """
+            The members stay in the group without partitions until the pause ends or the group is resumed. Then they continue
+            at their committed offsets. The pause is a configuration of the group, so it survives restarts of brokers.
+            Share groups have no pause.
+            """,
+        options: [
+            OptionSpec("--for", value: "TIME", help: "Duration of the pause, such as 10m. Default: until resume.")
+        ],
+        examples: [("martlet group pause readers --for 10m", "pause a group for ten minutes")],
+        run: runPause)
+
+    static let resume = CommandSpec(
+        name: "resume", summary: "Resume paused groups at their committed offsets.", arguments: "GROUP…",
+        examples: [("martlet group resume readers", "resume a group")], run: runResume)
+
+    @Sendable private static func runPause(_ arguments: Arguments) throws {
+        let names = try GroupCommand.groups(arguments)
+        var until: Timestamp?
+        if let text = arguments.value("--for") {
+            guard let duration = TimeExpression.duration(text), duration > .zero else {
+                throw UsageError(description: "--for \(text): expected a duration such as 30s or 10m")
+            }
+            until = Timestamp(milliseconds: SystemClock().wallClock.milliseconds + duration.wholeMilliseconds)
+        }
+        let session = try Session(arguments)
+        for name in names {
+            guard try session.type(of: session.coordinator(of: name)) != nil else {
+                throw Failure(
+                    "group '\(name.printable)' does not exist; martlet group list names all groups", code: .notFound)
+            }
+            try session.requirePausable(of: name)
+            let value = until.map { "\($0.milliseconds)" } ?? "-1"
+            try session.admin { $0.setPause(of: name, end: value, completion: $1) }
+            let end = until.map { "until \(TimeExpression.text($0))" } ?? "until it is resumed"
+            session.printDiagnostic("group \(name) is paused \(end)")
+        }
+    }
+
+    @Sendable private static func runResume(_ arguments: Arguments) throws {
+        let names = try GroupCommand.groups(arguments)
+        let session = try Session(arguments)
+        for name in names {
+            let wasPaused = try !session.pausedGroups(of: [name]).isEmpty
+            try session.admin { $0.setPause(of: name, end: nil, completion: $1) }
+            session.printDiagnostic(wasPaused ? "group \(name) was resumed" : "group \(name) was not paused")
+        }
+    }
+}
+
+/// Records an interrupt signal for a command that must clean up before it ends. A process may have one instance.
+final class Interruption: Sendable {
+    private let wasReceived = Atomic(false)
+
+    var isInterrupted: Bool { wasReceived.load(ordering: .acquiring) }
+
+    init(_ real: RealEnvironment) throws {
+        try real.onSignal { _ in self.wasReceived.store(true, ordering: .releasing) }
+    }
+}
+
+extension Session {
+    /// Returns those of `groups` that are paused.
+    func pausedGroups(of groups: [String]) throws -> Set<String> {
+        let now = SystemClock().wallClock.milliseconds
+        let values = try values(of: Admin.pauseKey, for: groups.map { .group($0) }).compactMapValues { Int64($0) }
+        return Set(values.filter { $0.value < 0 || $0.value > now }.keys)
+    }
+
+    /// Throws for a share group, which cannot be paused.
+    fileprivate func requirePausable(of group: String) throws {
+        guard try isShareGroup(coordinator(of: group)) else { return }
+        throw Failure("group '\(group)' is a share group, which cannot be paused; stop its workers instead")
+    }
+
+    /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs
+    /// within `waitLimit` are removed from the group.
+    func whilePaused<Value>(
+        _ group: String, waitLimit: Duration, interruption: Interruption, body: () throws -> Value
+    ) throws -> Value {
+        try requirePausable(of: group)
+        let before = try values(of: Admin.pauseKey, for: [.group(group)])[group]
+        let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
+        let coordinator = coordinator(of: group)
+        var fence = GroupFence(waitLimit: waitLimit)
+        fence.isInterrupted = { interruption.isInterrupted }
+        var watch = GroupLagSampler(self, coordinator: coordinator)
+        fence.hanging = Set(((try? watch.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
+        printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
+        do {
+            try admin { $0.setPause(of: group, end: "\(end)", completion: $1) }
+            try awaitIdle(group, coordinator: coordinator, fence: fence)
+            let value = try body()
+            try endPause(of: group, before: before)
+            return value
+        } catch let failure {
+            do {
+                try endPause(of: group, before: before)
+            } catch {
+                let until = TimeExpression.text(Timestamp(milliseconds: end))
+                throw Failure(
+                    "\(failure); the group may stay paused until \(until); resume it with martlet group resume \(group.shellWord)",
+                    code: Failure.Code(rawValue: Failure.exitCode(of: failure)) ?? .failure)
+            }
+            throw failure
+        }
+    }
+
+    /// Restores `before`, the group's previous pause setting.
+    private func endPause(of group: String, before: String?) throws {
+        try admin { $0.setPause(of: group, end: before, completion: $1) }
+        printDiagnostic("group \(group) \(before == nil ? "was resumed" : "stays paused, as before")")
+    }
+
+    private func awaitIdle(_ group: String, coordinator: Confined<CoordinatorClient>, fence: GroupFence) throws {
+        switch try Failure.wrapping({ try fence.awaitIdle(self, coordinator: coordinator) }) {
+        case .idle(let removed):
+            for member in removed {
+                printDiagnostic(
+                    "\(member) did not revoke its partitions and was removed from the group, since all others would wait for it; "
+                        + "it may hang: restart it")
+            }
+        case .interrupted: throw Failure("interrupted; no offsets were changed")
+        case .busy:
+            throw Failure(
+                "members of group \(group) have not revoked their partitions; no offsets were changed; "
+                    + "martlet group members \(group.shellWord) names them")
+        }
+    }
+}

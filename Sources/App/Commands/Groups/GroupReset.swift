@@ -1,0 +1,344 @@
+// `martlet group reset`: changes the committed offsets of groups. Prints the changes; `--execute` applies them.
+//
+// An offset outside of a partition becomes its start or end. The new offsets are in `ResetTarget`.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import KafkaProtocol
+import Reactor
+
+enum GroupReset {
+    static let spec = CommandSpec(
+        name: "reset", aliases: ["seek"], summary: "Reset the committed offsets of groups.",
+        arguments: "GROUP [TOPIC[:PARTITION,…]…]",
+        details: """
+            Without topics, resets all partitions with a committed offset. The command prints the changes; --execute applies
+            them. The group must have no members, since they would overwrite the offsets. --fence pauses a group with members,
+            waits until they have revoked their partitions, resets the offsets and resumes the group. Members that do not revoke
+            them in time are removed, since all others would wait for them; those that are alive join again.
+
+            With --group and --all-groups all arguments are topics. With --from-file and no arguments, the groups come from
+            the file. If one of several groups fails, the command prints the error and continues. Several groups are reset
+            only in topics of which they have committed offsets, unless --allow-new-topics is set or the file has a line for
+            the group and topic.
+            """,
+        options: ResetTarget.options + [
+            OptionSpec("--group", value: "GROUP", help: "A group, instead of the first argument. May be repeated."),
+            OptionSpec("--all-groups", "Reset all groups."),
+            OptionSpec(
+                "--topic", "--topics", value: "TOPIC[:N,…]",
+                help: "Reset these partitions, like the arguments. May be repeated."),
+            OptionSpec("--all-topics", "Reset all committed partitions. This is the default."),
+            OptionSpec("--allow-new-topics", "With several groups: also reset topics without committed offsets."),
+            OptionSpec("--execute", "Apply the changes."),
+            OptionSpec("--dry-run", "Only print the changes. This is the default."),
+            OptionSpec("--fence", "Pause a group with members during the reset."),
+            OptionSpec(
+                "--wait", value: "TIME",
+                help: "With --fence: time that members have to revoke their partitions. Default: 2m."),
+            OptionSpec("--export", "Print [group,]topic,partition,offset lines, for --from-file."),
+            OptionSpec("--metadata", "With --export: add the commit metadata. Kafka's tools cannot read it."),
+            CommandSpec.outputOption, CommandSpec.headersOption,
+        ],
+        examples: [
+            ("martlet group reset readers --to-earliest", "print the changes"),
+            ("martlet group reset readers logs --to -2h --execute", "go back two hours in one topic"),
+            ("martlet group reset readers --shift-by -100 --execute", "go back a hundred records"),
+            ("martlet group reset readers --to-earliest --execute --fence", "reset a group with members"),
+            ("martlet group reset copies logs --to-group readers --execute", "copy the offsets of another group"),
+            ("martlet group reset --all-groups --to-current --export >offsets.csv", "save the offsets of all groups"),
+            ("martlet group reset --from-file offsets.csv --execute", "restore them"),
+        ],
+        runForCode: run)
+
+    /// The new offset of a partition.
+    private struct OffsetChange {
+        var partition: TopicPartition
+        var position: ReadingPosition
+        var to: Offset
+        /// The commit metadata, if the offset stays the one with which it was committed.
+        var metadata = ""
+    }
+
+    /// The selected groups and topics.
+    private struct Selection {
+        var groups: [String]
+        var scope: TopicScope
+        /// Whether the command line names exactly one group.
+        var isSingleGroup = false
+        /// Whether the command line names the groups. Then it is an error if a group has no offsets to reset.
+        var areNamed = false
+        /// Whether to reset topics of which a group has no committed offsets.
+        var allowsNew = true
+    }
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        let target = try ResetTarget.read(arguments)
+        let json = try arguments.wantsJson()
+        let waitLimit = try arguments.duration("--wait") ?? .seconds(120)
+        let session = try Session(arguments)
+        let selection = try selection(arguments, target: target, session: session)
+        let shouldExecute = arguments.shouldExecute
+        var moved: [(group: String, moves: [OffsetChange])] = []
+        // The members commit when their partitions are revoked, so the current offsets are known only during the pause.
+        let interruption = shouldExecute && arguments.has("--fence") ? try Interruption(session.real) : nil
+        let code = try session.forEachGroup(selection.groups, unless: interruption) { group in
+            let coordinator = session.coordinator(of: group)
+            func move() throws -> [OffsetChange] {
+                let found = try moves(
+                    session, group: group, coordinator: coordinator, target: target, selection: selection)
+                if shouldExecute, !found.isEmpty { try execute(session, coordinator: coordinator, moves: found) }
+                return found
+            }
+            let found =
+                try interruption.map {
+                    try session.whilePaused(group, waitLimit: waitLimit, interruption: $0, body: move)
+                } ?? move()
+            moved.append((group, found))
+        }
+        let text: String
+        if arguments.has("--export") {
+            text = csv(moved, namesGroups: !selection.isSingleGroup, withMetadata: arguments.has("--metadata"))
+            let count = moved.reduce(0) { $0 + $1.moves.count { !$0.metadata.isEmpty } }
+            if count > 0, !arguments.has("--metadata") {
+                session.printDiagnostic("\(count) offsets have commit metadata; --metadata exports it, too")
+            }
+        } else if json {
+            let documents = moved.map { document($0.group, moves: $0.moves, shouldExecute: shouldExecute) }
+            text = (selection.isSingleGroup ? documents.first ?? .null : .array(documents)).text + "\n"
+        } else {
+            text = listing(moved).table.text(withHeadings: !arguments.has("--no-headers"))
+        }
+        try TextTable.printText(text)
+        if !arguments.has("--export") {
+            printImpact(moved, session: session)
+            if selection.isSingleGroup, selection.scope.isEmpty, !json {
+                warnAboutUncommittedPartitions(selection.groups[0], target: target, session: session)
+            }
+        }
+        if !shouldExecute, !arguments.has("--export"), moved.contains(where: { !$0.moves.isEmpty }) {
+            session.printDiagnostic("nothing was changed; --execute applies the changes")
+        } else if shouldExecute, !json {
+            session.printDiagnostic("changed \(moved.reduce(0) { $0 + $1.moves.count }) offsets")
+        }
+        return code
+    }
+
+    /// Prints how many records the groups will skip or reread.
+    private static func printImpact(_ moved: [(group: String, moves: [OffsetChange])], session: Session) {
+        let changes = moved.flatMap(\.moves).map { $0.position.change(to: $0.to) }
+        let skipped = changes.reduce(0) { $0 + $1.skipped }
+        let repeated = changes.reduce(0) { $0 + $1.repeated }
+        if skipped > 0 { session.printDiagnostic("\(counted(skipped, singular: "unread record")) will be left out") }
+        if repeated > 0 { session.printDiagnostic("\(counted(repeated, singular: "record")) will be read again") }
+    }
+
+    /// Warns about lagging partitions without a committed offset. They are reset only if their topic is named
+    /// explicitly.
+    private static func warnAboutUncommittedPartitions(_ group: String, target: ResetTarget, session: Session) {
+        switch target {
+        case .spec, .offset, .shift: break
+        case .current, .table, .group: return
+        }
+        guard let found = try? GroupPositions(session.coordinator(of: group), client: session) else { return }
+        let rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
+        guard let first = rest.keys.min() else { return }
+        session.printDiagnostic(
+            "\(counted(rest.count, singular: "partition")) without a committed offset stay as they are; name the topic to include them: "
+                + "\(first.topic)")
+    }
+
+    private static func selection(_ arguments: Arguments, target: ResetTarget, session: Session) throws -> Selection {
+        let named = arguments.all("--group")
+        let topics = arguments.all("--topic")
+        let allowsNew = arguments.has("--allow-new-topics")
+        if arguments.has("--all-groups") {
+            guard named.isEmpty else {
+                throw UsageError(description: "--group and --all-groups cannot be combined")
+            }
+            return Selection(
+                groups: try session.allGroups(includingRedriveGroups: arguments.has("--export")),
+                scope: try TopicScope(arguments.positional + topics),
+                allowsNew: allowsNew)
+        }
+        if !named.isEmpty {
+            let isSingleGroup = named.count == 1
+            return Selection(
+                groups: named, scope: try TopicScope(arguments.positional + topics), isSingleGroup: isSingleGroup,
+                areNamed: true,
+                allowsNew: isSingleGroup || allowsNew)
+        }
+        if case .table(let table) = target, arguments.positional.isEmpty, !table.names.isEmpty {
+            return Selection(groups: table.names, scope: try TopicScope(topics))
+        }
+        let group = try arguments.required(0, name: "GROUP")
+        return Selection(
+            groups: [group], scope: try TopicScope(arguments.positional.dropFirst() + topics), isSingleGroup: true,
+            areNamed: true)
+    }
+
+    // MARK: Computing the changes
+
+    private static func committed(
+        _ session: Session, coordinator: Confined<CoordinatorClient>
+    ) throws -> [TopicPartition: OffsetTable.Entry] {
+        if try session.isShareGroup(coordinator) {
+            return try session.shareOffsets(coordinator).filter { $0.start >= .zero }.offsets.mapValues {
+                OffsetTable.Entry(offset: $0, metadata: "")
+            }
+        }
+        let found: [CommittedOffset] = try session.admin {
+            $0.fetchOffsets(coordinator.value, partitions: nil, completion: $1)
+        }
+        return Dictionary(found.map { ($0.partition, OffsetTable.Entry(offset: $0.offset, metadata: $0.metadata)) }) {
+            first, _ in
+            first
+        }
+    }
+
+    private static func moves(
+        _ session: Session, group: String, coordinator: Confined<CoordinatorClient>, target: ResetTarget,
+        selection: Selection
+    ) throws -> [OffsetChange] {
+        let scope = selection.scope
+        let current = try committed(session, coordinator: coordinator)
+        var known = Set(current.keys.map(\.topic))
+        var wanted: [TopicPartition: OffsetTable.Entry] = [:]
+        switch target {
+        case .table(let table):
+            wanted = table.offsets(of: group)
+            known.formUnion(table.groups[group]?.keys.map(\.topic) ?? [])
+        case .group(let other): wanted = try committed(session, coordinator: session.coordinator(of: other))
+        default: break
+        }
+        if !scope.isEmpty { wanted = wanted.filter { scope.contains($0.key) } }
+        var partitions: [TopicPartition] =
+            switch target {
+            case .table, .group: wanted.keys.sorted()
+            default: scope.isEmpty ? current.keys.sorted() : try scope.partitions(session)
+            }
+        if partitions.isEmpty, selection.areNamed {
+            throw Failure("group '\(group)' has no committed offsets of these partitions", code: .notFound)
+        }
+        if !selection.allowsNew { partitions.removeAll { !known.contains($0.topic) } }
+        let found = try find(session, partitions: partitions, target: target)
+        return try partitions.compactMap { partition in
+            let bounds = found[partition] ?? [:]
+            guard let start = bounds[.start], let end = bounds[.end] else {
+                throw Failure("partition \(partition) does not exist", code: .notFound)
+            }
+            let to: Offset
+            switch target {
+            case .spec(let spec): to = bounds[spec].flatMap { $0 == .none ? nil : $0 } ?? end
+            case .offset(let offset): to = Offset(offset)
+            case .shift(let count):
+                let from = current[partition]?.offset ?? start
+                to = from + min(max(count, start - from), end - from)
+            case .current: to = current[partition]?.offset ?? end
+            case .table, .group:
+                guard let entry = wanted[partition] else { return nil }
+                to = entry.offset
+            }
+            let inside = min(max(to, start), end)
+            let source = wanted[partition] ?? current[partition]
+            return OffsetChange(
+                partition: partition,
+                position: ReadingPosition(committed: current[partition]?.offset, start: start, end: end), to: inside,
+                metadata: source?.offset == inside ? source?.metadata ?? "" : "")
+        }
+    }
+
+    private static func find(
+        _ session: Session, partitions: [TopicPartition], target: ResetTarget
+    ) throws -> [TopicPartition: [OffsetSpec: Offset]] {
+        var specs: [OffsetSpec] = [.start, .end]
+        if case .spec(let spec) = target, !specs.contains(spec) { specs.append(spec) }
+        return try Failure.wrapping { try session.offsetsByPartition(partitions.with(specs)) }
+    }
+
+    private static func execute(_ session: Session, coordinator: Confined<CoordinatorClient>, moves: [OffsetChange])
+        throws
+    {
+        if try session.isShareGroup(coordinator) {
+            return try executeForShareGroup(session, coordinator: coordinator, moves: moves)
+        }
+        let offsets = moves.map { OffsetToCommit($0.partition, offset: $0.to, metadata: $0.metadata) }
+        let outcomes: [OffsetOutcome] = try session.admin {
+            $0.commitOffsets(coordinator.value, offsets: offsets, completion: $1)
+        }
+        guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
+        if refused.code == .unknownMemberId {
+            throw Failure(
+                "the group has members, which would overwrite the offsets\(memberSummary(session, coordinator: coordinator)); stop them first, or pause them "
+                    + "with --fence")
+        }
+        throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
+    }
+
+    /// Lists the members with the time since their last heartbeat, because a killed consumer remains a member until its
+    /// session times out.
+    private static func memberSummary(_ session: Session, coordinator: Confined<CoordinatorClient>) -> String {
+        let group: DescribedGroup? = try? session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+        // The members may have left since the commit was rejected.
+        guard let group, !group.members.isEmpty else { return "" }
+        let history = (try? session.history(coordinator)) ?? GroupHistory()
+        let texts = group.members.prefix(5).map { member in
+            let name = "\(member.clientId) at \(member.address)"
+            guard let known = history.members[member.id], let silence = known.timeSinceHeartbeat else { return name }
+            let heard = TimeExpression.text(silence)
+            let removal = TimeExpression.text(known.sessionTimeout)
+            return "\(name) (last heard \(heard) ago, removed after \(removal))"
+        }
+        return ": " + texts.joined(separator: ", ")
+            + (group.members.count > 5 ? " and \(group.members.count - 5) more" : "")
+    }
+
+    private static func executeForShareGroup(
+        _ session: Session, coordinator: Confined<CoordinatorClient>, moves: [OffsetChange]
+    ) throws {
+        let offsets = moves.map { ($0.partition, $0.to) }
+        let result: Result<[OffsetOutcome], ClientError> = session.result {
+            $0.alterShareOffsets(coordinator.value, offsets: offsets, completion: $1)
+        }
+        if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
+        guard let refused = try session.value(result).first(where: { $0.code.isError }) else { return }
+        throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
+    }
+
+    // MARK: Printing
+
+    private static func listing(_ moved: [(group: String, moves: [OffsetChange])]) -> Listing<
+        (group: String, move: OffsetChange)
+    > {
+        func change(_ move: OffsetChange) -> String {
+            let change = move.to - (move.position.committed ?? move.position.next)
+            return change > 0 ? "+\(change)" : "\(change)"
+        }
+        return Listing(
+            moved.flatMap { group, moves in moves.map { (group, $0) } }, .table("GROUP", cell: \.group),
+            .both("TOPIC", key: "topic") { .string($0.move.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.move.partition.partition) },
+            .both("CURRENT-OFFSET", key: "current") { .optional($0.move.position.committed?.rawValue) },
+            .both("NEW-OFFSET", key: "new") { .int($0.move.to.rawValue) }, .table("CHANGE") { change($0.move) })
+    }
+
+    private static func csv(_ moved: [(group: String, moves: [OffsetChange])], namesGroups: Bool, withMetadata: Bool)
+        -> String
+    {
+        moved.flatMap { group, moves in
+            moves.map { move in
+                let fields = [move.partition.topic, "\(move.partition.partition)", "\(move.to)"]
+                if withMetadata { return SeparatedText.row([group] + fields + [move.metadata]) + "\n" }
+                return SeparatedText.row(namesGroups ? [group] + fields : fields) + "\n"
+            }
+        }.joined()
+    }
+
+    private static func document(_ group: String, moves: [OffsetChange], shouldExecute: Bool) -> Json {
+        let rows = listing([(group, moves)]).objects
+        return .object([("group", .string(group)), ("executed", .bool(shouldExecute)), ("partitions", .array(rows))])
+    }
+}

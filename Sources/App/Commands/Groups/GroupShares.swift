@@ -1,0 +1,89 @@
+// The states of the unfinished records of a share group, and the number of its dead letters. `martlet group describe`
+// prints them beside the lag.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Configuration
+import Environment
+
+struct ShareReport {
+    var records: [ShareRecords] = []
+    /// The dead-letter topic of the group, if it has one.
+    var deadLetters: (topic: String, count: Int64)?
+
+    /// One line for each partition with unfinished records, and for the dead letters.
+    var notes: [String] {
+        var notes = records.compactMap { records -> String? in
+            let texts =
+                [records.countText, records.oldest?.text, records.problem, records.stallReason].compactMap { $0 }
+                + records.losses
+            return texts.isEmpty ? nil : "\(records.partition): \(texts.joined(separator: "; "))"
+        }
+        if let deadLetters, deadLetters.count > 0 {
+            notes.append("\(deadLetters.count) dead letters in \(deadLetters.topic); martlet dlq peek shows them")
+        }
+        return notes
+    }
+
+    var fields: [(String, Json)] {
+        let partitions = records.map { records in
+            Json.object([
+                ("topic", .string(records.partition.topic)), ("partition", .int(records.partition.partition)),
+                ("acquired", .int(records.acquired)), ("available", .int(records.available)),
+                ("delayed", .int(records.delayed)),
+                ("archiving", .int(records.archiving)), ("oldest", records.oldest?.document ?? .null),
+                ("problem", .optional(records.problem)), ("standstill", .optional(records.stallReason)),
+                ("lost", .array(records.losses.map(Json.string))),
+            ])
+        }
+        let dead = deadLetters.map { Json.object([("topic", .string($0.topic)), ("waiting", .int($0.count))]) }
+        return [("unfinished", .array(partitions)), ("dead_letters", dead ?? .null)]
+    }
+}
+
+extension ShareRecords {
+    /// A text such as `3 unacked, 1 delayed after a failure`. Nil if there are no such records.
+    fileprivate var countText: String? {
+        let texts = [
+            (acquired, "unacked"), (available, "to be delivered again"), (delayed, "delayed after a failure"),
+            (archiving, "on the way to the dead letters"),
+        ].filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }
+        return texts.isEmpty ? nil : texts.joined(separator: ", ")
+    }
+}
+
+extension ShareRecords.Oldest {
+    fileprivate var text: String {
+        let owner = member.isEmpty ? "" : " by \(member)"
+        let time = remaining > .zero ? " for another \(TimeExpression.text(remaining))" : ""
+        return "the oldest has offset \(offset), delivery \(deliveryCount), \(state)\(owner)\(time)"
+    }
+
+    fileprivate var document: Json {
+        .object([
+            ("offset", .int(offset.rawValue)), ("state", .string(state)), ("deliveries", .int(deliveryCount)),
+            ("member", member.isEmpty ? .null : .string(member)), ("remaining_ms", .int(remaining.wholeMilliseconds)),
+        ])
+    }
+}
+
+extension Failure {
+    /// The offsets of a share group can be changed only while it has no members.
+    static let hasWorkers = Failure("the share group has members; stop its workers first")
+}
+
+extension Session {
+    func shareReport(of group: String) throws -> ShareReport {
+        let entries: [ConfigEntry] = try admin { $0.describeConfigs(.group(group), completion: $1) }
+        var report = ShareReport()
+        report.records = try admin { $0.shareRecords(of: group, completion: $1) }
+        if let name = entries[DeadLetterTopic.nameKey], !name.isEmpty {
+            // The topic may not exist yet; brokers create it for the first dead letter.
+            report.deadLetters = (name, (try? DeadLetterTopic(name, client: self).pendingCount) ?? 0)
+        }
+        return report
+    }
+}

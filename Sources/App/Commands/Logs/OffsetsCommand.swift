@@ -1,0 +1,170 @@
+// `martlet offsets TOPIC` and `martlet topic offsets TOPIC`: print the offsets of partitions. `martlet offsets
+// --segment` prints a log file by `SegmentDump`.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Environment
+import Reactor
+import RecordCommands
+
+package enum OffsetsCommand {
+    /// `martlet offsets`: prints offsets or a log file.
+    package static let spec = CommandSpec(
+        name: "offsets", summary: "Print the offsets of a topic or group, or dump and verify a log file.",
+        arguments: "TOPIC | -g GROUP… [TOPIC…] | --segment FILE",
+        details: """
+            With -g, prints the committed offsets of a group, its lag in records and time, and its rate. --segment decodes and
+            checks every batch of a log file; the exit code is 1 if there are problems.
+            """,
+        options: TopicOffsets.spec.options + GroupLagOptions.all + [
+            OptionSpec("-g", "--group", value: "GROUP", help: "Print the offsets of this group. May be repeated."),
+            OptionSpec(
+                "--segment", "--files", value: "FILE", help: "Dump a .log, index, .snapshot or .checkpoint file."),
+            OptionSpec("--records", "--print-data-log", "With --segment: print the records, too."),
+        ],
+        examples: TopicOffsets.spec.examples + [
+            ("martlet offsets -g readers --watch", "watch the lag of a group"),
+            ("martlet offsets --segment data/logs-0/00000000000000000000.log", "print the batches of a file"),
+            (
+                "martlet offsets --segment data/logs-0/00000000000000000000.log --records -o json",
+                "print batches and records as JSON"
+            ),
+        ],
+        runForCode: { arguments in
+            let groups = arguments.all("-g")
+            if !groups.isEmpty {
+                for option in ["--at", "--segment", "--records"] where arguments.has(option) {
+                    throw UsageError(description: "\(option) cannot be combined with -g")
+                }
+                let topics = arguments.positional + arguments.all("-t")
+                try GroupLagOptions.run(arguments, topics: topics) { _ in groups }
+                return 0
+            }
+            guard let path = arguments.value("--segment") else {
+                if arguments.has("--records") { throw UsageError(description: "--records needs --segment") }
+                try TopicOffsets.run(arguments)
+                return 0
+            }
+            try arguments.requireAtMost(0)
+            var dump = SegmentDump(
+                path: path, showsRecords: arguments.has("--records"), json: try arguments.wantsJson())
+            return try dump.run()
+        })
+}
+
+enum TopicOffsets {
+    static let spec = CommandSpec(
+        name: "offsets", summary: "Print the start and end offsets of each partition.", arguments: "TOPIC",
+        details: """
+            COUNT is END minus BEGIN, the maximum number of records. Compaction and transactions leave gaps between offsets.
+            """,
+        options: [
+            CommandSpec.outputOption, CommandSpec.headersOption,
+            OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, like the argument."),
+            OptionSpec(
+                "--at", "--time", value: "TIME",
+                help: "Print the first offset at or after a time, or earliest, latest, max-timestamp."),
+        ],
+        examples: [
+            ("martlet topic offsets logs", "print begin, end and count of each partition"),
+            ("martlet topic offsets logs --at -1h", "print the offsets of one hour ago"),
+        ],
+        run: run)
+
+    @Sendable static func run(_ arguments: Arguments) throws {
+        let topic = try arguments.value("-t") ?? arguments.required(0, name: "TOPIC")
+        try arguments.requireAtMost(arguments.has("-t") ? 0 : 1)
+        let json = try arguments.wantsJson()
+        let at = try arguments.value("--at").map { try spec($0) }
+        let session = try Session(arguments)
+        let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
+        let specs: [OffsetSpec] = at.map { [$0] } ?? overviewSpecs
+        let found = try Failure.wrapping { try session.offsets(info.topicPartitions.with(specs)) }
+        if at != nil {
+            try atTime(found).print(arguments)
+        } else {
+            let isCompacted = isCompacted(topic, session: session)
+            try listing(of: topic, rows: overview(session, info: info, found: found), isCompacted: isCompacted).print(
+                arguments)
+            if isCompacted, !json {
+                session.printDiagnostic("topic \(topic) is compacted, so it may have fewer records than COUNT")
+            }
+        }
+        // The offsets that were found are printed before the error of a partition.
+        let needed = found.filter { at != nil || [.start, .end].contains($0.spec) }
+        if let error = needed.lazy.compactMap(\.error).first { throw Failure(error) }
+    }
+
+    private static func isCompacted(_ topic: String, session: Session) -> Bool {
+        let settings: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
+        return settings?["cleanup.policy"]?.contains("compact") ?? false
+    }
+
+    private static let firstTimestamp = OffsetSpec.time(Timestamp(milliseconds: 0))
+    private static let overviewSpecs: [OffsetSpec] = [.start, .end, .maxTimestamp, firstTimestamp]
+
+    private static func spec(_ text: String) throws(UsageError) -> OffsetSpec {
+        switch text {
+        case "earliest", "-2", "start": return .start
+        case "latest", "-1", "end": return .end
+        case "max-timestamp", "-3": return .maxTimestamp
+        default:
+            guard
+                let time = TimeExpression.time(
+                    text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
+            else { throw UsageError(description: "--at \(text): expected a time such as -1h or 2026-11-21") }
+            return .time(time)
+        }
+    }
+
+    private static func atTime(_ found: [FoundOffset]) -> Listing<FoundOffset> {
+        Listing(
+            found, .json("topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("OFFSET", key: "offset") { $0.offset == .none ? .null : .int($0.offset.rawValue) },
+            .json("timestamp") { $0.timestamp == .none ? .null : .int($0.timestamp.milliseconds) },
+            .table("TIMESTAMP") { TimeExpression.text($0.timestamp) })
+    }
+
+    /// A partition of the overview. Values that the broker does not return are nil.
+    private struct Row {
+        var partition: Int32
+        var begin: Offset?
+        var end: Offset?
+        var bytes: Int64?
+        var first: Timestamp?
+        var last: Timestamp?
+
+        var count: Int64? { begin.flatMap { begin in end.map { $0 - begin } } }
+    }
+
+    private static func overview(_ session: Session, info: TopicInfo, found: [FoundOffset]) -> [Row] {
+        let sizes: [ReplicaSize] = session.call(within: session.timeout) { $0.sizes(of: [info], completion: $1) }
+        return info.partitions.map { partition in
+            let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
+            func item(_ spec: OffsetSpec) -> FoundOffset? { own.first { $0.spec == spec } }
+            let size = sizes.first { $0.partition.partition == partition.partition }
+            func time(_ item: FoundOffset?) -> Timestamp? {
+                guard let item, item.timestamp != .none else { return nil }
+                return item.timestamp
+            }
+            return Row(
+                partition: partition.partition, begin: item(.start)?.offset, end: item(.end)?.offset,
+                bytes: size?.bytes,
+                first: time(item(firstTimestamp)), last: time(item(.maxTimestamp)))
+        }
+    }
+
+    private static func listing(of topic: String, rows: [Row], isCompacted: Bool) -> Listing<Row> {
+        Listing(
+            rows, .json("topic") { _ in .string(topic) }, .both("PARTITION", key: "partition") { .int($0.partition) },
+            .both("BEGIN", key: "begin") { .optional($0.begin?.rawValue) },
+            .both("END", key: "end") { .optional($0.end?.rawValue) },
+            .both("COUNT", key: "count") { .optional($0.count) }, .json("compacted") { _ in .bool(isCompacted) },
+            .both("SIZE", key: "size") { .optional($0.bytes) }, .time("FIRST", key: "firstTimestamp", time: \.first),
+            .time("LAST", key: "lastTimestamp", time: \.last))
+    }
+}

@@ -1,0 +1,376 @@
+// `martlet cluster restore`: rebuilds a lost cluster from its tiered storage bucket into a new cluster with the same
+// cluster ID.
+//
+// All possible validation happens before the first change. The new cluster takes ownership of the bucket in the last
+// step and writes nothing to it until then, so an interrupted restore can be rerun against the same saved metadata.
+
+import Acl
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Configuration
+import KafkaProtocol
+import Log
+import Reactor
+
+struct ClusterRestore {
+    static let spec = CommandSpec(
+        name: "restore", summary: "Bring a lost cluster back from the bucket.",
+        details: """
+            Start new nodes with empty log directories, the settings of the bucket, and the id of the lost cluster as cluster.id; with another id
+            this command names those in the bucket. It says what comes back and what does not, and asks. The lost cluster must not run any more:
+            it loses write access to the bucket. An interrupted restore can be repeated.
+            """,
+        options: [
+            TopicRestore.replicasOption, TopicRestore.settingOption, SavedHistory.option, TopicRestore.dryRunOption,
+            OptionSpec("--read-only", "For drills: never write to the bucket. The original cluster may keep running."),
+            OptionSpec(
+                "--keep-local", "Restore nothing: only take the bucket over for the data that this cluster has."),
+            OptionSpec("--force", "Go on without the topics, settings, offsets and ACLs that are refused."),
+            CommandSpec.yesOption,
+        ],
+        examples: [
+            ("martlet cluster restore --dry-run", "say what would come back"),
+            ("martlet cluster restore --read-only", "test the backup beside the running cluster"),
+            ("martlet cluster restore -y", "restore topics, settings, access rules and the offsets of groups"),
+        ], run: run)
+
+    /// The number of producer IDs to skip. Running producers may hold IDs that the lost cluster allocated after it last
+    /// saved its metadata.
+    private static let producerMargin: Int64 = 1_000_000_000
+
+    private let saved: SavedCluster
+    private let arguments: Arguments
+    private let history: (writers: Set<WriterId>, omitted: [String])
+    private let description: JsonValue
+    private var topics: [TopicRestore] = []
+    /// Topics in the bucket that were deleted, or that share their name with a current one.
+    private let omitted: [String]
+    private let existing: Set<String>
+    private var groups = [String: [(TopicPartition, Offset)]]()
+    private var shareGroups = [String: [(TopicPartition, Offset)]]()
+    private var failures: [String] = []
+
+    private var session: Session { saved.session }
+
+    private var isReadOnly: Bool { arguments.has("--read-only") }
+    private var rules: [AccessRule] { (description["acls"]?.items ?? []).compactMap(AccessRule.init(saved:)) }
+
+    @Sendable private static func run(_ arguments: Arguments) throws {
+        let isReadOnly = arguments.has("--read-only")
+        guard !isReadOnly || !arguments.has("--keep-local") else {
+            throw UsageError(description: "--read-only and --keep-local exclude each other")
+        }
+        let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
+        try checkOwner(saved, isReadOnly: isReadOnly)
+        if arguments.has("--keep-local") {
+            let used = try saved.session.objectIds()
+            guard try saved.topics().contains(where: { $0.id.flatMap { used[$0] } != nil }) else {
+                throw Failure(
+                    "this cluster has none of the bucket's topics, so there is nothing to keep; restore without --keep-local"
+                )
+            }
+            try TextTable.printText(
+                "This cluster keeps its data. Records that only the bucket's current owner has written are ignored,\nand its saved settings and offsets are replaced.\n"
+            )
+            guard !arguments.has("--dry-run") else { return }
+            try arguments.confirm("The current owner loses write access to the bucket. Take it over?")
+            try takeOver(saved)
+            return saved.session.printDiagnostic("the bucket belongs to this cluster now")
+        }
+        var restore = try ClusterRestore(saved, arguments: arguments)
+        try TextTable.printText(restore.plan)
+        try restore.requireNoFailures()
+        guard !arguments.has("--dry-run") else { return }
+        try arguments.confirm(
+            isReadOnly ? "Restore, without writing to the bucket?" : "The lost cluster must not run any more. Restore?")
+        try restore.perform()
+    }
+
+    private static func checkOwner(_ saved: SavedCluster, isReadOnly: Bool) throws {
+        guard let owner = try saved.text("owner") else { throw try clusterIdMismatch(saved) }
+        let tokens = try saved.ownerTokens()
+        if tokens.contains(owner) {
+            throw Failure(
+                "this cluster owns the bucket already, so nothing is to restore; martlet topic restore brings single topics back"
+            )
+        }
+        if tokens.contains(TieringConfiguration.readOnlyOwner), !isReadOnly {
+            throw Failure(
+                "this cluster was restored with --read-only, and lacks later uploads; restore on nodes with empty log directories"
+            )
+        }
+    }
+
+    private init(_ saved: SavedCluster, arguments: Arguments) throws {
+        self.saved = saved
+        self.arguments = arguments
+        existing = Set(try saved.session.topicNames())
+        description = try saved.description()
+        let all = try saved.topics()
+        let tiered = ClusterRestore.current(among: all, description: description)
+        omitted = all.filter { tiered[$0.name]?.id != $0.id }.map(\.name)
+        let others = (description["topics"]?.items ?? []).compactMap { SavedTopic($0) }.filter {
+            tiered[$0.name] == nil
+        }
+        let objects = try tiered.compactMapValues { try $0.id.map(saved.objects) }
+        history = try SavedHistory.choose(for: Array(objects.values), saved: saved, arguments: arguments)
+        let used = try saved.session.objectIds()
+        for topic in (tiered.values + others).sorted(by: { $0.name < $1.name }) {
+            try add(
+                TopicRestore(
+                    topic, objects: objects[topic.name] ?? SavedObjects(), of: history.writers, arguments: arguments),
+                used: used)
+        }
+        guard
+            try (saved.trustedWriters() ?? []).isDisjoint(
+                with: Set(objects.values.flatMap(\.writers)).subtracting(history.writers))
+        else {
+            throw Failure(
+                "this cluster already has records of another history; restore on nodes with empty log directories")
+        }
+        let ids = tiered.compactMapValues(\.id)
+        groups = clampedOffsets(try saved.offsets(ofShareGroups: false, in: ids))
+        shareGroups = clampedOffsets(try saved.offsets(ofShareGroups: true, in: ids))
+        if !rules.isEmpty {
+            attempt("the access rules") {
+                _ = try $0.admin { $0.listAcls(AccessFilter(), completion: $1) } as [AccessRule]
+            }
+        }
+    }
+
+    /// The topics that the lost cluster still had, by name. A copy of the cluster may have created others with the same
+    /// names.
+    private static func current(among topics: [SavedTopic], description: JsonValue) -> [String: SavedTopic] {
+        func ids(_ field: String) -> Set<Uuid?> { Set((description[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
+        let known = ids("tiered")
+        let deleted = ids("deleted")
+        let live = topics.filter { $0.deleted == nil && !deleted.contains($0.id) }
+        return Dictionary(live.map { ($0.name, $0) }) { known.contains($0.id) ? $0 : $1 }
+    }
+
+    /// Adds a topic to the plan if it can be created, or if an interrupted restore has created it.
+    private mutating func add(_ restore: TopicRestore, used: [Uuid: String]) throws {
+        if let owner = restore.topic.id.flatMap({ used[$0] }) {
+            let key = TieringConfiguration.epochKey
+            let settings: [String: [ConfigEntry]] = try session.admin {
+                $0.configs([.topic(owner)], keys: [key], completion: $1)
+            }
+            guard settings[owner]?.first?.value.flatMap({ Int32($0) }) ?? 0 > restore.lastEpoch.rawValue else {
+                throw Failure(
+                    "this cluster has its own log of \(owner.printable), as after a return to a disk snapshot, and the bucket may continue it "
+                        + "differently. Restore on nodes with empty log directories, or keep this cluster's data with --keep-local"
+                )
+            }
+        }
+        let isUsable = attempt("topic \(restore.name)") { [existing, arguments] session in
+            guard existing.contains(restore.name) else {
+                return try restore.create(arguments, session: session, validateOnly: true)
+            }
+            guard let id = restore.topic.id, used[id] != restore.name else { return }
+            throw Failure(
+                "the name is taken, perhaps because a running client has auto-created it; stop the clients and delete that topic"
+            )
+        }
+        if isUsable { topics.append(restore) }
+    }
+
+    private static func clusterIdMismatch(_ saved: SavedCluster) throws -> Failure {
+        let ids = try saved.clusterIds().map(\.printable)
+        guard !ids.isEmpty else {
+            return Failure(
+                "the bucket has no cluster; check rsm.config.storage.s3.bucket.name and rsm.config.key.prefix",
+                code: .notFound)
+        }
+        return Failure(
+            "the bucket has nothing under the id of this cluster, but under \(ids.joined(separator: ", ")). Stop the nodes, empty their log "
+                + "directories, start them with cluster.id=\(ids.count == 1 ? ids[0] : "ID"), and run this again",
+            code: .notFound)
+    }
+
+    /// Keeps only the offsets of restored partitions, clamped to their restored end offsets.
+    private func clampedOffsets(_ groups: [String: [(TopicPartition, Offset)]]) -> [String: [(TopicPartition, Offset)]]
+    {
+        let restored = Dictionary(topics.filter { $0.topic.id != nil }.map { ($0.name, $0) }) { $1 }
+        return groups.mapValues { offsets in
+            offsets.compactMap { partition, offset in
+                guard let topic = restored[partition.topic], partition.partition < topic.topic.partitionCount else {
+                    return nil
+                }
+                return (partition, min(offset, topic.records.offsets[partition.partition]?.upperBound ?? .zero))
+            }
+        }.filter { !$0.value.isEmpty }
+    }
+
+    private var plan: String {
+        func names(_ all: [String]) -> String {
+            all.prefix(20).map(\.printable).joined(separator: ", ") + (all.count > 20 ? ", …" : "")
+        }
+        var restoredItems: [String] = []
+        restoredItems.append(
+            "the offsets of \(counted(groups.count, singular: "group")) and \(counted(shareGroups.count, singular: "share group")), as of some minutes before the loss"
+        )
+        let rules = description["acls"]?.items.count ?? 0
+        let quotas = description["quotas"]?.items.count ?? 0
+        restoredItems.append(
+            "the settings of the cluster, its topics and its groups; \(counted(rules, singular: "access rule")), \(counted(quotas, singular: "quota"))"
+        )
+        var lost =
+            TopicRestore.losses + [
+                "delayed records that were waiting, delegation tokens, and the settings of single brokers"
+            ]
+        let empty = topics.filter { $0.topic.id == nil }.map(\.name)
+        let users = (description["users"]?.items ?? []).compactMap(\.text)
+        if !empty.isEmpty {
+            lost.append("the records of topics without remote.storage.enable, which are created empty: \(names(empty))")
+        }
+        if !users.isEmpty { lost.append("passwords; set new ones with martlet user for \(names(users))") }
+        if case .bool(true)? = description["hasAmqp"] {
+            lost.append("exchanges, bindings and policies of AMQP; martlet amqp import has them")
+        }
+        if !omitted.isEmpty {
+            lost.append("deleted or replaced topics, which martlet topic restore lists: \(names(omitted))")
+        }
+        return TopicRestore.plan(of: topics, alsoRestored: restoredItems, lost: lost + history.omitted)
+    }
+
+    // MARK: Steps
+
+    /// Runs a step and records any failure, so one run reports all failures. Returns whether the step succeeded.
+    @discardableResult
+    private mutating func attempt(_ what: String, step: (Session) throws -> Void) -> Bool {
+        do {
+            try step(session)
+            return true
+        } catch {
+            if case let line = "\(what.printable): \(error)", !failures.contains(line) { failures.append(line) }
+            return false
+        }
+    }
+
+    private func requireNoFailures() throws {
+        guard !failures.isEmpty, !arguments.has("--force") else { return }
+        throw Failure(
+            "this could not be restored:\n  " + failures.joined(separator: "\n  ")
+                + "\nThe bucket is unchanged. Run this again, replace topic settings with -c, or give these up with --force"
+        )
+    }
+
+    private mutating func set(_ resource: ConfigResource, values: [(name: String, value: String)]) {
+        for (key, value) in values {
+            attempt(key) {
+                try $0.admin {
+                    $0.alterConfigs(
+                        resource, changes: [ConfigChange(key, operation: .set, value: value)], completion: $1)
+                } as Void
+            }
+        }
+    }
+
+    private mutating func perform() throws {
+        if isReadOnly { try ClusterRestore.setOwner(TieringConfiguration.readOnlyOwner, saved: saved) }
+        try saved.trust(history.writers)
+        let firstProducer = (description["nextProducerId"]?.integer ?? 0) &+ ClusterRestore.producerMargin
+        set(
+            .broker(nil),
+            values: (description["settings"]?.texts ?? []) + [
+                (TieringConfiguration.firstProducerKey, "\(firstProducer)")
+            ])
+        for topic in exchange(&topics, with: []) {
+            let exists =
+                existing.contains(topic.name)
+                || attempt("topic \(topic.name)") { [arguments] in try topic.create(arguments, session: $0) }
+            if exists { topics.append(topic) }
+            if existing.contains(topic.name), topic.topic.id != nil {
+                set(.topic(topic.name), values: try TopicRestore.overrides(arguments))
+            }
+        }
+        for topic in topics where topic.topic.id != nil { attempt("topic \(topic.name)", step: topic.awaitLeaders) }
+        for (group, settings) in description["groups"]?.namedValues ?? [] { set(.group(group), values: settings.texts) }
+        restoreOffsets()
+        for quota in description["quotas"]?.items ?? [] {
+            let entity = Dictionary((quota["entity"]?.namedValues ?? []).map { ($0.name, $0.value.text) }) { $1 }
+            let values = Dictionary((quota["values"]?.texts ?? []).map { ($0.name, Double($0.value)) }) { $1 }
+            attempt("a quota") { try $0.admin { $0.alterQuotas(of: entity, values: values, completion: $1) } as Void }
+        }
+        try requireNoFailures()
+        // Restore ACLs last, because they may revoke permissions of the user running the restore.
+        if !rules.isEmpty {
+            attempt("the access rules") { [rules] in try $0.admin { $0.createAcls(rules, completion: $1) } as Void }
+        }
+        try requireNoFailures()
+        if !isReadOnly { try ClusterRestore.takeOver(saved) }
+        let state = isReadOnly ? "this cluster never writes to the bucket" : "the bucket belongs to this cluster now"
+        session.printDiagnostic("restored \(counted(topics.count, singular: "topic")); \(state)")
+        guard failures.isEmpty else {
+            throw Failure("this could not be restored:\n  " + failures.joined(separator: "\n  "))
+        }
+    }
+
+    private static func setOwner(_ value: String, saved: SavedCluster) throws {
+        let change = ConfigChange(TieringConfiguration.ownerKey, operation: .append, value: value)
+        try saved.session.admin { $0.alterConfigs(.broker(nil), changes: [change], completion: $1) } as Void
+    }
+
+    /// Tells the brokers to replace the bucket's owner token and waits until they have. The old cluster, if still
+    /// running, may change the token first.
+    private static func takeOver(_ saved: SavedCluster) throws {
+        let deadline = SystemClock().now + saved.session.timeout
+        var requested: String?
+        // Older brokers can only adopt the token.
+        let prefix = try saved.trustedWriters() == nil ? "" : TieringConfiguration.takeoverPrefix
+        do {
+            while case let owner = try saved.text("owner") ?? "", try !saved.ownerTokens().contains(owner) {
+                guard SystemClock().now < deadline else {
+                    throw Failure("the brokers cannot write to it; see martlet cluster health")
+                }
+                if exchange(&requested, with: owner) != owner { try setOwner(prefix + owner, saved: saved) }
+                saved.session.wait(.milliseconds(100))
+            }
+        } catch {
+            throw Failure(
+                "the bucket is not taken over yet: \(error)\nRun this again, as a user with ALTER_CONFIGS on the cluster"
+            )
+        }
+    }
+
+    private mutating func restoreOffsets() {
+        guard let first = groups.keys.first ?? shareGroups.keys.first else { return }
+        let shared = session.coordinator(of: first)
+        for (isShared, all) in [(false, clampedOffsets(groups)), (true, clampedOffsets(shareGroups))] {
+            for (group, offsets) in all.sorted(by: { $0.key < $1.key }) {
+                attempt("the offsets of group \(group)") { session in
+                    let outcomes: [OffsetOutcome] = try session.admin { admin, done in
+                        let coordinator = CoordinatorClient(beside: shared.value, key: group)
+                        guard !isShared else {
+                            return admin.alterShareOffsets(coordinator, offsets: offsets, completion: done)
+                        }
+                        admin.commitOffsets(
+                            coordinator, offsets: offsets.map { OffsetToCommit($0, offset: $1) }, completion: done)
+                    }
+                    if let failed = outcomes.first(where: \.code.isError) {
+                        throw Failure("\(failed.partition): \(failed.code.message)")
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension AccessRule {
+    fileprivate init?(saved rule: JsonValue) {
+        func number(_ name: String) -> Int8 { Int8(clamping: rule[name]?.integer ?? 0) }
+        self.init(
+            AccessControlEntryRecord {
+                $0.resourceType = number("resourceType")
+                $0.resourceName = rule["resourceName"]?.text ?? ""
+                $0.patternType = number("patternType")
+                $0.principal = rule["principal"]?.text ?? ""
+                $0.host = rule["host"]?.text ?? ""
+                $0.operation = number("operation")
+                $0.permissionType = number("permissionType")
+            })
+    }
+}

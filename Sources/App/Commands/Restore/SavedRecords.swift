@@ -1,0 +1,129 @@
+// Determines from bucket object names which records of a topic can be restored. If a cluster was cloned, the bucket may
+// hold diverging histories, and one must be chosen.
+
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Log
+
+/// The listing of one topic's objects.
+struct SavedObjects {
+    private(set) var names: [Int32: [ObjectName]] = [:]
+    private(set) var marks: [Int32: [StartMark]] = [:]
+
+    init(_ listing: [(name: Substring, size: Int)] = []) {
+        for (path, size) in listing {
+            let parts = path.split(separator: "/")
+            guard parts.count == 2, let index = Int32(parts[0]) else { continue }
+            if let mark = StartMark(parts[1]) { marks[index, default: []].append(mark) }
+            if let name = ObjectName(parts[1]), size > 0 { names[index, default: []].append(name) }
+        }
+    }
+
+    var writers: Set<WriterId> {
+        Set(names.values.joined().compactMap(\.writer) + marks.values.joined().compactMap(\.writer))
+    }
+    var lastEpoch: LeaderEpoch {
+        (names.values.joined().map(\.epoch) + marks.values.joined().map(\.epoch)).max() ?? LeaderEpoch(0)
+    }
+}
+
+/// The records of one topic in one history.
+struct SavedRecords {
+    /// The restorable offset range of each partition that has objects.
+    private(set) var offsets: [Int32: Range<Offset>] = [:]
+    private(set) var lastObjects: [Int32: ObjectName] = [:]
+    /// The ranges within `offsets` that no object covers.
+    private(set) var holes: [(partition: Int32, offsets: Range<Offset>)] = []
+    /// The retention times of the objects; nil without objects.
+    private(set) var times: ClosedRange<Timestamp>?
+
+    /// Each partition ends after the last object of its highest leader epoch, where a broker would resume.
+    init(_ objects: SavedObjects, of writers: Set<WriterId>) {
+        for index in Set(objects.names.keys).union(objects.marks.keys).sorted() {
+            let names = (objects.names[index] ?? []).filter { $0.writer.map(writers.contains) ?? true }
+            let last = names.max { ($0.epoch, $0.end) < ($1.epoch, $1.end) }
+            // Older releases wrote no log start marker when the start offset was on an object boundary.
+            var start = last?.writer == nil ? names.first?.base ?? .zero : .zero
+            // A start marker beyond a later leader's objects predates an unclean election and is ignored.
+            if let mark = objects.marks[index]?.last(where: { $0.writer.map(writers.contains) ?? true }),
+                last.map({ $0.epoch <= mark.epoch || $0.end >= mark.offset }) ?? true
+            {
+                start = max(start, mark.offset)
+            }
+            let range = start..<max(start, last?.end ?? start)
+            offsets[index] = range
+            lastObjects[index] = last
+            holes += ObjectList(names.map { ObjectList.Object($0, size: 1) }).holes(in: range).map { (index, $0) }
+            for name in names where name.end > start && name.base < range.upperBound {
+                times = min(times?.lowerBound ?? name.time, name.time)...max(times?.upperBound ?? name.time, name.time)
+            }
+        }
+    }
+
+    var missingCount: Int64 { holes.reduce(0) { $0 + ($1.offsets.upperBound - $1.offsets.lowerBound) } }
+    var count: Int64 { offsets.values.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } - missingCount }
+}
+
+/// The writers of one cluster, including those from before it was copied or restored.
+struct SavedHistory {
+    static let option = OptionSpec(
+        "--history", value: "ID",
+        help: "Whose records to restore if a copy of the cluster has also uploaded. Default: the bucket's last owner.")
+
+    let id: String
+    let writers: Set<WriterId>
+
+    private struct Candidate {
+        let history: SavedHistory
+        let records: [SavedRecords]
+
+        var newest: Timestamp { records.flatMap(\.lastObjects.values).map(\.time).max() ?? .none }
+        var count: Int64 { records.reduce(0) { $0 + $1.count } }
+
+        /// Whether `other` is a later state of this history. The copy of a running cluster also knows all its writers,
+        /// but diverges.
+        func isContinued(by other: Candidate, in topics: [SavedObjects]) -> Bool {
+            guard history.writers.isSubset(of: other.history.writers) else { return false }
+            let added = other.history.writers.subtracting(history.writers)
+            return zip(records, topics).allSatisfy { records, objects in
+                records.lastObjects.allSatisfy { index, last in
+                    let later = (objects.names[index] ?? []).filter { $0.writer.map(added.contains) ?? false }
+                    return !later.contains { $0.epoch > last.epoch && $0.base < last.end }
+                }
+            }
+        }
+    }
+
+    /// Returns the writers whose objects are restored, and a line of the plan for each history that is left out.
+    static func choose(for topics: [SavedObjects], saved: SavedCluster, arguments: Arguments) throws -> (
+        writers: Set<WriterId>, omitted: [String]
+    ) {
+        var candidates: [Candidate] = []
+        for history in try saved.histories().sorted(by: { $0.writers.count > $1.writers.count }) {
+            let candidate = Candidate(history: history, records: topics.map { SavedRecords($0, of: history.writers) })
+            if !candidates.contains(where: { candidate.isContinued(by: $0, in: topics) }) {
+                candidates.append(candidate)
+            }
+        }
+        // Only a cluster with confirmed bucket ownership lists its writers in the saved metadata.
+        let owner = Set((try saved.description()["writers"]?.items ?? []).compactMap { WriterId($0.text ?? "") })
+        var chosen =
+            candidates.first { $0.history.writers.isSubset(of: owner) }
+            ?? candidates.max { ($0.newest, $0.count) < ($1.newest, $1.count) }
+        if let wanted = arguments.value("--history") {
+            chosen = candidates.first { $0.history.id == wanted }
+            if chosen == nil {
+                throw Failure(
+                    "the bucket has no history \(wanted.printable); --dry-run lists its histories", code: .notFound)
+            }
+        }
+        guard let chosen else { return (Set(topics.flatMap(\.writers)), []) }
+        let omitted = candidates.filter { $0.history.id != chosen.history.id }.map {
+            "the history of a copy of the cluster, with \(counted(Int($0.count), singular: "record")) up to \(TimeExpression.text($0.newest)); "
+                + "--history \($0.history.id.printable) restores that one instead"
+        }
+        return (chosen.history.writers, omitted)
+    }
+}

@@ -1,0 +1,236 @@
+// `martlet topic restore`: creates a topic that adopts the tiered records of a deleted or lost topic and appends after
+// them. No data is copied.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Configuration
+import Log
+import Reactor
+
+struct TopicRestore {
+    static let dryRunOption = OptionSpec("--dry-run", "Only say what would come back, and what would not.")
+    static let replicasOption = OptionSpec(
+        "--replication-factor", "-r", value: "R",
+        help: "Replicas of each partition. Default: as before, at most the number of brokers.")
+
+    static let settingOption = OptionSpec(
+        "-c", "--config", value: "KEY=VALUE",
+        help: "Replace a setting of each topic whose records are restored. May be repeated.")
+
+    static let spec = CommandSpec(
+        name: "restore", summary: "Bring a deleted or lost topic back from the bucket.", arguments: "[TOPIC]",
+        details: """
+            Without a topic it lists what the bucket has. Records keep their offsets, and stay in the bucket until somebody reads them. A deleted
+            topic can be restored for martlet.remote.purge.delay.ms, a day by default. Needs the right ALTER_CONFIGS on the cluster.
+            """,
+        options: [
+            OptionSpec("--id", value: "ID", help: "Which of several topics with this name. Default: the last one."),
+            OptionSpec("--as", value: "NAME", help: "Give the topic another name."), replicasOption, settingOption,
+            SavedHistory.option,
+            dryRunOption, CommandSpec.yesOption,
+            CommandSpec.outputOption, CommandSpec.headersOption,
+        ],
+        examples: [
+            ("martlet topic restore", "list the topics in the bucket"),
+            ("martlet topic restore orders", "take back the deletion of a topic"),
+            ("martlet topic restore orders --as old-orders", "restore it beside a new topic of its name"),
+        ], run: run)
+
+    static let losses = [
+        "records that were not uploaded yet, by default those of the last hour at most; new records get their offsets",
+        "the rest of transactions that were under way at the last upload; aborted records stay hidden",
+        "what producers have sent last: a batch that one of them repeats is stored again",
+    ]
+    /// The number of leader epochs to skip, because the old topic may have had later epochs without any upload.
+    private static let epochMargin: Int32 = 1000
+
+    let topic: SavedTopic
+    let records: SavedRecords
+    /// The highest epoch of any history.
+    let lastEpoch: LeaderEpoch
+    let settings: RestoredSettings
+    var name: String
+
+    init(_ topic: SavedTopic, objects: SavedObjects, of writers: Set<WriterId>, arguments: Arguments) throws {
+        self.topic = topic
+        name = topic.name
+        records = SavedRecords(objects, of: writers)
+        lastEpoch = objects.lastEpoch
+        let overrides = Dictionary(try TopicRestore.overrides(arguments).map { ($0.name, $0.value) }) { $1 }
+        settings = RestoredSettings(
+            topic, oldest: records.times?.lowerBound, overrides: overrides, now: SystemClock().wallClock)
+    }
+
+    static func overrides(_ arguments: Arguments) throws -> [(name: String, value: String)] {
+        try arguments.all("-c").map { try SettingsCommand.topic.pair($0) }.map { ($0.name, $0.value) }
+    }
+
+    private var missing: String? {
+        guard let first = records.holes.first else { return nil }
+        return
+            "\(name.printable): \(counted(Int(records.missingCount), singular: "record")) whose objects are missing, first the offsets "
+            + "\(first.offsets.lowerBound)-\(first.offsets.upperBound + -1) of partition \(first.partition); readers get an error there"
+    }
+
+    private var summary: String {
+        let newest = records.times.map { ", the newest of \(TimeExpression.text($0.upperBound))" } ?? ""
+        return
+            "\(name.printable): \(counted(Int(topic.partitionCount), singular: "partition")), \(counted(Int(records.count), singular: "record"))\(newest)"
+    }
+
+    @Sendable private static func run(_ arguments: Arguments) throws {
+        try arguments.requireAtMost(1)
+        let saved = SavedCluster(session: try Session(arguments, defaultTimeout: .seconds(60)))
+        let all = try saved.topics()
+        let used = try saved.session.objectIds()
+        guard let name = arguments.positional.first else { return try list(all, used: used, arguments: arguments) }
+        let named = all.filter {
+            $0.name == name && (arguments.value("--id") ?? "\($0.id ?? .zero)") == "\($0.id ?? .zero)"
+        }
+        guard let topic = named.last(where: { used[$0.id ?? .zero] == nil }) else {
+            guard let owner = named.last?.id.flatMap({ used[$0] }) else {
+                throw Failure(
+                    "the bucket has no topic \(name.printable) of this cluster; martlet topic restore lists what it has",
+                    code: .notFound)
+            }
+            throw Failure(
+                "the records of \(name.printable) in the bucket belong to the topic \(owner), which exists: nothing is to restore"
+            )
+        }
+        let objects = try topic.id.map(saved.objects) ?? SavedObjects()
+        let history = try history(of: objects, used: used, saved: saved, arguments: arguments)
+        var restore = try TopicRestore(topic, objects: objects, of: history.writers, arguments: arguments)
+        restore.name = arguments.value("--as") ?? name
+        guard !(try saved.session.topicNames().contains(restore.name)) else {
+            throw Failure("a topic \(restore.name.printable) exists; restore under another name with --as NAME")
+        }
+        let lost = losses + ["the offsets of its groups: set them with martlet group reset"] + history.omitted
+        try TextTable.printText(plan(of: [restore], alsoRestored: [], lost: lost))
+        try restore.create(arguments, session: saved.session, validateOnly: true)
+        guard !arguments.has("--dry-run") else { return }
+        try arguments.confirm("Restore \(restore.name.printable)?")
+        try saved.trust(history.writers.intersection(objects.writers))
+        try restore.create(arguments, session: saved.session)
+        try restore.awaitLeaders(saved.session)
+        saved.session.printDiagnostic("restored \(restore.name)")
+    }
+
+    /// Chooses the writers whose objects are restored. A topic written by this cluster keeps this cluster's history;
+    /// any other requires trusting new writers.
+    private static func history(
+        of objects: SavedObjects, used: [Uuid: String], saved: SavedCluster, arguments: Arguments
+    )
+        throws
+        -> (writers: Set<WriterId>, omitted: [String])
+    {
+        guard let trusted = try saved.trustedWriters() else { return (objects.writers, []) }
+        let ownsBucket = try saved.ownerTokens().contains(saved.text("owner") ?? "")
+        if ownsBucket, !objects.writers.isDisjoint(with: trusted) || objects.writers.isEmpty,
+            !arguments.has("--history")
+        {
+            return (trusted, [])
+        }
+        let history = try SavedHistory.choose(for: [objects], saved: saved, arguments: arguments)
+        let adopted = history.writers.intersection(objects.writers).subtracting(trusted)
+        let wouldMix =
+            try !objects.writers.intersection(trusted).isSubset(of: history.writers)
+            || !adopted.isEmpty && used.keys.contains { try !saved.objects(of: $0).writers.isDisjoint(with: adopted) }
+        guard wouldMix else { return history }
+        throw Failure(
+            "another copy of this cluster wrote these records, and its objects would mix with this cluster's; "
+                + "restore them on new nodes with martlet cluster restore --read-only")
+    }
+
+    static func plan(of topics: [TopicRestore], alsoRestored: [String], lost: [String]) -> String {
+        let tiered = topics.filter { $0.topic.id != nil }
+        let sections = [
+            ("Comes back", tiered.map(\.summary) + alsoRestored),
+            ("Does not come back", tiered.compactMap(\.missing) + lost),
+            (
+                "Retention changes",
+                tiered.compactMap { topic in topic.settings.warning.map { "\(topic.name.printable): \($0)" } }
+            ),
+        ]
+        return sections.filter { !$1.isEmpty }.map { title, lines in "\(title):\n" + lines.map { "  \($0)\n" }.joined()
+        }.joined()
+    }
+
+    private static func list(_ topics: [SavedTopic], used: [Uuid: String], arguments: Arguments) throws {
+        try Listing(
+            topics, .both("TOPIC", key: "topic") { .string($0.name) },
+            .both("ID", key: "id") { .string("\($0.id ?? .zero)") },
+            .both("PARTITIONS", key: "partitions") { .int($0.partitionCount) },
+            .both("STATE", key: "state") {
+                .string(used[$0.id ?? .zero] != nil ? "in use" : $0.deleted == nil ? "unknown" : "deleted")
+            },
+            .time("DELETED", key: "deleted") { used[$0.id ?? .zero] == nil ? $0.deleted : nil }
+        ).print(arguments)
+    }
+
+    func create(_ arguments: Arguments, session: Session, validateOnly: Bool = false) throws {
+        // Include stopped brokers, so that maintenance does not permanently lower the replication factor.
+        let brokers: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
+        let cordoned: [NodeId] = session.call(within: session.timeout) { $0.cordoned(brokers.alive, completion: $1) }
+        let replicas =
+            try arguments.int("--replication-factor", in: 1...Int(Int16.max))
+            ?? max(1, min(topic.replicaCount, brokers.count - cordoned.count))
+        var new = NewTopic(name)
+        new.partitions = topic.partitionCount
+        new.replicationFactor = Int16(clamping: replicas)
+        new.configs = settings.values.sorted(by: <).map { ($0.key, $0.value) }
+        if let id = topic.id {
+            let epoch = Int64(lastEpoch.rawValue) + Int64(TopicRestore.epochMargin)
+            new.configs += [(TieringConfiguration.idKey, "\(id)"), (TieringConfiguration.epochKey, "\(epoch)")]
+        }
+        let outcomes: [Admin.Outcome] = try session.admin { [new] in
+            $0.createTopics([new], validateOnly: validateOnly, completion: $1)
+        }
+        if let error = outcomes.first?.error { throw Failure(error) }
+        if replicas < topic.replicaCount, !validateOnly {
+            session.printDiagnostic(
+                "\(name) has \(counted(replicas, singular: "replica")), and had \(topic.replicaCount); martlet cluster reassign adds more"
+            )
+        }
+    }
+
+    /// Waits for the partition leaders, which start serving after listing their objects, and verifies the end offsets.
+    func awaitLeaders(_ session: Session) throws {
+        let ends = (0..<topic.partitionCount).map { (TopicPartition(name, $0), OffsetSpec.end) }
+        let found: [FoundOffset] = try session.admin {
+            $0.listOffsets(ends, readsCommitted: false, retriesUnknown: true, completion: $1)
+        }
+        for end in found where end.error == nil {
+            guard let expected = records.offsets[end.partition.partition]?.upperBound, end.offset < expected else {
+                continue
+            }
+            throw Failure(
+                "\(end.partition) ends before offset \(expected), which the bucket has: its last objects are damaged, or came after the "
+                    + "topic was created. Delete the topic, and restore it again")
+        }
+        guard let error = found.lazy.compactMap(\.error).first else { return }
+        throw Failure(
+            "\(name) is created, and not all of its partitions have a leader yet: \(error); see martlet cluster health")
+    }
+}
+
+extension Session {
+    func topicNames() throws -> [String] { try admin { $0.listTopics(completion: $1) }.map(\.name) }
+
+    /// The names of tiered topics, keyed by the ID under which their objects are stored.
+    func objectIds() throws -> [Uuid: String] {
+        let topics: [TopicInfo] = try admin { $0.listTopics(completion: $1) }
+        let keys = [TieringConfiguration.enableKey, TieringConfiguration.idKey]
+        let settings: [String: [ConfigEntry]] = try admin {
+            $0.configs(topics.map { .topic($0.name) }, keys: keys, completion: $1)
+        }
+        var found: [Uuid: String] = [:]
+        for topic in topics {
+            let values = Dictionary((settings[topic.name] ?? []).map { ($0.name, $0.value ?? "") }) { $1 }
+            if let id = TieringConfiguration.id(values, topicId: topic.id) { found[id] = topic.name }
+        }
+        return found
+    }
+}

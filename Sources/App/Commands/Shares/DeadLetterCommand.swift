@@ -1,0 +1,237 @@
+// `martlet dlq …`: lists, inspects, redrives and purges the dead letters of share groups.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import KafkaProtocol
+import Reactor
+import Records
+
+package enum DeadLetterCommand {
+    package static let spec = CommandSpec(
+        name: "dlq", summary: "List, read, bring back and delete dead letters of share groups.",
+        subcommands: [list, peek, DeadLetterRedrive.spec, purge])
+
+    static let groupOption = OptionSpec(
+        "-g", "--group", value: "GROUP", help: "The dead-letter topic of this group, instead of the argument.")
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List dead-letter topics.",
+        details: """
+            WAITING is the number of dead letters that were not brought back, LATEST the time of the last one. Dead-letter topics are
+            those with \(DeadLetterTopic.enabledKey)=true.
+            """,
+        options: CommandSpec.listOptions,
+        examples: [("martlet dlq list", "list all dead-letter topics")], run: runList)
+
+    private static let peek = CommandSpec(
+        name: "peek", summary: "Show dead letters and why they are there.", arguments: "TOPIC",
+        details: """
+            Shows the oldest dead letters that were not brought back, and changes nothing. KEY and VALUE are those of the record
+            that failed, as long as it exists.
+            """,
+        options: [
+            groupOption,
+            OptionSpec("-n", "--max-messages", value: "N", help: "Number of dead letters to show. Default: 10."),
+            CommandSpec.outputOption,
+            CommandSpec.headersOption,
+        ],
+        examples: [
+            ("martlet dlq peek dlq.jobs", "show the oldest dead letters"),
+            ("martlet dlq peek -g workers -n 1000 -o json", "print those of a group as JSON, with their records"),
+        ],
+        run: runPeek)
+
+    private static let purge = CommandSpec(
+        name: "purge", summary: "Delete dead letters.", arguments: "TOPIC",
+        options: [
+            groupOption, OptionSpec("--redriven", "Delete only those that were brought back."),
+            CommandSpec.yesOption,
+        ],
+        examples: [
+            ("martlet dlq purge dlq.jobs --redriven -y", "delete what was brought back"),
+            ("martlet dlq purge dlq.jobs", "delete all dead letters of a topic"),
+        ],
+        run: runPurge)
+
+    /// Returns the topic of the argument, or that of the group in `-g`.
+    static func topic(_ arguments: Arguments, session: Session) throws -> DeadLetterTopic {
+        try arguments.requireAtMost(arguments.has("-g") ? 0 : 1)
+        guard let group = arguments.value("-g") else {
+            return try topic(named: arguments.required(0, name: "TOPIC"), session: session)
+        }
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
+        guard let name = entries[DeadLetterTopic.nameKey], !name.isEmpty else {
+            throw Failure(
+                "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellWord) "
+                    + "\(DeadLetterTopic.nameKey)=dlq.NAME", code: .notFound)
+        }
+        return try topic(named: name, session: session)
+    }
+
+    private static func topic(named name: String, session: Session) throws -> DeadLetterTopic {
+        do throws(ClientError) {
+            return try DeadLetterTopic(name, client: session)
+        } catch .refused(.unknownTopicOrPartition, _) {
+            throw Failure(
+                "topic '\(name.printable)' does not exist; martlet dlq list shows the dead-letter topics",
+                code: .notFound)
+        } catch {
+            throw Failure(error)
+        }
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        _ = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
+        let names = topics.filter { !$0.isInternal && !$0.error.isError }.map(\.name)
+        let enabled = try session.values(of: DeadLetterTopic.enabledKey, for: names.map { .topic($0) })
+        let rows = try names.filter { enabled[$0] == "true" }.map { name in
+            let topic = try topic(named: name, session: session)
+            return (name: name, topic: topic, latest: try latest(topic, session: session))
+        }
+        try Listing(
+            rows, .both("TOPIC", key: "topic") { .string($0.name) },
+            .both("WAITING", key: "waiting") { .int($0.topic.pendingCount) },
+            .both("REDRIVEN", key: "redriven") { .int($0.topic.redrivenCount) },
+            .time("LATEST", key: "latest") { $0.latest }
+        ).print(arguments)
+        let waiting = rows.filter { $0.topic.pendingCount > 0 }.map(\.name)
+        guard !session.isQuiet else { return }
+        for hint in hints(session, isEmpty: rows.isEmpty, waiting: waiting, enabled: enabled) {
+            session.printDiagnostic(hint)
+        }
+    }
+
+    /// Suggests next steps for pending dead letters and for share groups whose dead-letter topic is missing or not
+    /// enabled.
+    private static func hints(_ session: Session, isEmpty: Bool, waiting: [String], enabled: [String: String])
+        -> [String]
+    {
+        var hints = waiting.prefix(1).map { topic in
+            "martlet dlq peek \(topic.printable) says why they are there; martlet dlq redrive \(topic.printable) brings them back"
+        }
+        // Hints are optional, so errors are ignored.
+        let groups: [ListedGroup]? = try? session.admin { $0.listGroups(types: ["share"], completion: $1) }
+        let topics =
+            (try? session.values(of: DeadLetterTopic.nameKey, for: (groups ?? []).map { .group($0.id) })) ?? [:]
+        let used = topics.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }
+        for (group, topic) in used where enabled[topic] != "true" {
+            if let hint = session.deadLetterHint(topic) { hints.append("group \(group): \(hint)") }
+        }
+        if isEmpty, used.isEmpty {
+            hints.append(
+                "there is no dead-letter topic; a share group gets one with martlet group set GROUP "
+                    + "\(DeadLetterTopic.nameKey)=dlq.NAME")
+        }
+        return hints
+    }
+
+    private static func latest(_ topic: DeadLetterTopic, session: Session) throws -> Timestamp? {
+        let specs = topic.partitions.filter { $0.start < $0.end }.map { ($0.partition, OffsetSpec.maxTimestamp) }
+        guard !specs.isEmpty else { return nil }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
+        return found.map(\.timestamp).max().flatMap { $0 == .none ? nil : $0 }
+    }
+
+    @Sendable private static func runPeek(_ arguments: Arguments) throws {
+        let json = try arguments.wantsJson()
+        let count = try arguments.int("-n", in: 1...Int.max) ?? 10
+        let session = try Session(arguments)
+        let topic = try topic(arguments, session: session)
+        let letters = try topic.pendingDeadLetters(atMost: count, client: session)
+        if letters.isEmpty { session.printDiagnostic("there are no dead letters in \(topic.name)") }
+        let headings = !arguments.has("--no-headers")
+        var originals = OriginalReader(session)
+        let found = letters.map { (letter: $0, original: try? originals.original(of: $0)) }
+        let text =
+            json
+            ? found.map { DeadLetterListing.line($0.letter, original: $0.original) }.joined()
+            : DeadLetterListing.table(found).text(withHeadings: headings)
+        try TextTable.printText(text)
+    }
+
+    @Sendable private static func runPurge(_ arguments: Arguments) throws {
+        let session = try Session(arguments)
+        let topic = try topic(arguments, session: session)
+        let isPartial = arguments.has("--redriven")
+        let ranges = topic.partitions.map {
+            (partition: $0.partition, start: $0.start, end: isPartial ? min($0.redriven, $0.end) : $0.end)
+        }
+        .filter { $0.end > $0.start }
+        let count = ranges.reduce(0) { $0 + ($1.end - $1.start) }
+        guard !ranges.isEmpty else {
+            return session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
+        }
+        let waiting = isPartial ? "" : ", of which \(topic.pendingCount) were not brought back"
+        try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
+        let outcomes: [FoundOffset] = try session.admin {
+            $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)
+        }
+        if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
+        session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
+    }
+}
+
+extension Session {
+    /// Explains why a topic cannot receive dead letters. Returns nil if it can, or if the user may not read its
+    /// settings.
+    func deadLetterHint(_ topic: String) -> String? {
+        let setting = "\(DeadLetterTopic.enabledKey)=true"
+        let found: Result<TopicInfo, ClientError> = result { $0.topic(topic, completion: $1) }
+        if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
+            return
+                "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellWord) -c \(setting)"
+        }
+        guard let enabled = try? values(of: DeadLetterTopic.enabledKey, for: [.topic(topic)])[topic], enabled != "true"
+        else {
+            return nil
+        }
+        return "topic \(topic.printable) takes no dead letters; run: martlet topic set \(topic.shellWord) \(setting)"
+    }
+}
+
+/// Formats dead letters.
+enum DeadLetterListing {
+    /// Keys and values are cut to this number of characters in tables.
+    private static let width = 40
+
+    /// Formats dead letters together with their original records.
+    static func table(_ letters: [(letter: DeadLetter, original: OriginalRecord?)]) -> TextTable {
+        var table = TextTable(
+            "OFFSET", "TIME", "SOURCE", "SOURCE-OFFSET", "GROUP", "DELIVERIES", "REASON", "KEY", "VALUE")
+        table.rows = letters.map { letter, original in
+            [
+                "\(letter.partition.partition):\(letter.record.offset)", TimeExpression.text(letter.record.timestamp),
+                letter.source.map { "\($0.partition)" } ?? "-", letter.source.map { "\($0.offset)" } ?? "-",
+                letter.group ?? "-",
+                letter.deliveryCount ?? "-", letter.explanation ?? "-", truncated(original?.key?.string),
+                truncated(original?.value?.string),
+            ]
+        }
+        return table
+    }
+
+    private static func truncated(_ text: String?) -> String {
+        guard let text else { return "-" }
+        return text.count > width ? text.prefix(width - 1) + "…" : text
+    }
+
+    /// Returns one JSON line with the record's source, the dead letter in `martlet consume -o json` format, and the
+    /// original record if it still exists.
+    static func line(_ letter: DeadLetter, original: OriginalRecord?) -> String {
+        let cause = Json.object([
+            ("topic", .optional(letter.source?.partition.topic)),
+            ("partition", letter.source.map { .int($0.partition.partition) } ?? .null),
+            ("offset", letter.source.map { .int($0.offset.rawValue) } ?? .null), ("group", .optional(letter.group)),
+            ("deliveries", letter.deliveryCount.flatMap { Int64($0) }.map { .int($0) } ?? .null),
+            ("reason", .optional(letter.reason)),
+        ])
+        let record = String(decoding: RecordJson.line(letter.record, of: letter.partition).dropLast(), as: UTF8.self)
+        let content = original.map { RecordJson.content($0.key, value: $0.value, headers: $0.headers) } ?? "null"
+        return "{\"source\":\(cause.text),\"record\":\(record),\"original\":\(content)}\n"
+    }
+}

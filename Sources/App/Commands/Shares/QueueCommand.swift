@@ -1,0 +1,264 @@
+// `martlet queue …`: manages queues. The queue `jobs` is backed by the topic and share group `queue.jobs`. Other queues
+// are reached through the management API (see `ResolvedQueue`).
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Configuration
+import KafkaProtocol
+import Reactor
+import RecordCommands
+
+package enum QueueCommand {
+    package static let spec = CommandSpec(
+        name: "queue", summary: "Create queues, send messages to them, and take them out.",
+        subcommands: [
+            QueueCreation.spec, QueueDeclareCommand.spec, list, describe, BindingDestinationKind.queue.bind,
+            BindingDestinationKind.queue.unbind, publish, get,
+            QueueTransfer.move, purge, delete,
+        ])
+
+    /// The management API fields that `describe` shows.
+    private static let definitionFields = [
+        "vhost", "type", "consumers", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
+        "effective_policy_definition",
+    ]
+    private static let states = """
+        READY messages wait for a worker, UNACKED ones are held by one, DELAYED ones wait for their next try, and DEAD ones were given
+        up and are kept as dead letters. Consumers, types, temporary queues and streams need DESCRIBE_CONFIGS on the cluster.
+        """
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "List queues with their messages.", details: states,
+        options: CommandSpec.hostListOptions,
+        examples: [("martlet queue list", "list the queues of all virtual hosts")],
+        run: runList)
+
+    private static let describe = CommandSpec(
+        name: "describe", summary: "Show the messages, workers, settings and bindings of a queue.", arguments: "QUEUE",
+        details: states,
+        options: [CommandSpec.hostOption, CommandSpec.outputOption],
+        examples: [("martlet queue describe jobs", "show the queue jobs")], run: runDescribe)
+
+    private static let publish = CommandSpec(
+        name: "publish", aliases: ["send"], summary: "Send messages to a queue.", arguments: "QUEUE [FILE…]",
+        details: """
+            Each line of standard input is a message, and so is each file. A full queue that rejects messages is tried again for
+            --timeout, by default 30s. With --set, and to a temporary queue, each message waits until the one before is stored.
+            """,
+        options: ProduceCommand.options.filter {
+            ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains(
+                $0.names[0])
+        } + [MessageSender.propertyOption, CommandSpec.hostOption],
+        examples: [
+            ("seq 10 | martlet queue publish jobs", "send ten messages"),
+            ("echo 17.50 | martlet queue publish prices -H martlet-ttl=5s", "send a message that expires"),
+        ], run: runPublish)
+
+    private static let get = CommandSpec(
+        name: "get", summary: "Take messages out of a queue, and print them.", arguments: "QUEUE",
+        details: """
+            The messages are done then. With --requeue they stay at their places, as they were; -o json
+            has their properties of AMQP then. martlet consume queue.NAME prints them without taking them.
+            """,
+        options: [
+            OptionSpec("-n", "--max-messages", "--count", value: "N", help: "Take at most N messages. Default: 1."),
+            OptionSpec("--requeue", "Put the messages back."), CommandSpec.hostOption,
+        ]
+            + WorkCommand.spec.options.filter { ["-f", "-K", "-o"].contains($0.names[0]) },
+        examples: [
+            ("martlet queue get jobs -n 10", "take ten messages, or as many as are ready"),
+            ("martlet queue get jobs --requeue -o json", "look at the next message"),
+        ], run: runGet)
+
+    private static let purge = CommandSpec(
+        name: "purge", summary: "Delete all messages of a queue.", arguments: "QUEUE",
+        details:
+            "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
+        options: [CommandSpec.hostOption, CommandSpec.yesOption],
+        examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
+
+    private static let delete = CommandSpec(
+        name: "delete", summary: "Delete queues with their messages and dead letters.", arguments: "QUEUE…",
+        options: [
+            OptionSpec("--if-exists", "Do not fail if a queue does not exist."), CommandSpec.hostOption,
+            CommandSpec.yesOption,
+        ],
+        examples: [("martlet queue delete jobs -y", "delete a queue without confirmation")], run: runDelete)
+
+    /// The queue of the only argument, with its report.
+    private static func queue(_ arguments: Arguments, session: Session, isExact: Bool = false) throws -> ResolvedQueue {
+        var queue = try ResolvedQueue.require(
+            arguments.only("QUEUE"), arguments: arguments, session: session, isExact: isExact)
+        try queue.fetchReport(session)
+        return queue
+    }
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        _ = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let rows = try ResolvedQueue.all(arguments, session: session)
+        typealias Column = Listing<ResolvedQueue>.Column
+        var columns: [Column] = [
+            .both("QUEUE", key: "name") { .string($0.name) }, .json("topic") { .optional($0.topic) },
+        ]
+        columns += ["ready", "unacked", "delayed", "dead"].map { name in
+            .both(name.uppercased(), key: name) { .optional($0.counts.first { $0.name == name }?.value) }
+        }
+        columns += ["consumers", "type"].map { name in
+            .both(name.uppercased(), key: name) { Json($0.definition?[name] ?? .null) }
+        }
+        try Listing(rows, columns: columns + [.both("VHOST", key: "vhost") { .optional($0.host) }]).print(arguments)
+        if rows.isEmpty { session.printDiagnostic("there is no queue; martlet queue create NAME makes one") }
+    }
+
+    @Sendable private static func runDescribe(_ arguments: Arguments) throws {
+        let session = try Session(arguments)
+        var queue = try queue(arguments, session: session)
+        try queue.fetchDefinition(session)
+        var attributes: [(String, Json)] = [
+            ("name", .string(queue.name)), ("topic", .optional(queue.topic)), ("group", .optional(queue.log?.name)),
+        ]
+        attributes += queue.counts.map { ($0.name, .optional($0.value)) }
+        var entries: [ConfigEntry] = []
+        if let topic = queue.log?.name {
+            let coordinator = session.coordinator(of: topic)
+            let group: DescribedGroup? = try? session.admin { $0.describeShareGroup(coordinator.value, completion: $1) }
+            entries = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
+            entries += (try? session.admin { $0.describeConfigs(.group(topic), completion: $1) }) ?? []
+            attributes += [
+                ("workers", .int(group?.members.count ?? 0)),
+                ("active_worker", .optional(queue.report?.records?.active)),
+            ]
+        }
+        attributes += definitionFields.compactMap { name in queue.definition?[name].map { (name, Json($0)) } }
+        let bindings =
+            queue.definition == nil
+            ? [] : try session.fetch(queue.path + ["bindings"]).items.filter { $0["source"]?.text != "" }
+        let settings = QueueCreation.settings.map { setting in
+            (
+                name: String(setting.option.names[0].dropFirst(2)), key: setting.key,
+                value: entries.first { $0.name == setting.key }?.value ?? ""
+            )
+        }.filter { !$0.value.isEmpty }
+        let notes = ShareReport(records: queue.report?.records.map { [$0] } ?? []).notes
+        guard try !arguments.wantsJson() else {
+            let values = Json.object(settings.map { ($0.key, .string($0.value)) })
+            attributes += [("dead_letter_topic", .optional(queue.report?.deadLetterTopic)), ("settings", values)]
+            try Json.object(
+                attributes + [("bindings", .array(bindings.map(Json.init))), ("notes", .array(notes.map(Json.string)))]
+            )
+            .print()
+            return
+        }
+        var table = TextTable("FACT", "VALUE")
+        table.rows = attributes.map { [$0.0.replacing("_", with: " "), $0.1.cell] }
+        table.rows += settings.map {
+            [$0.name.replacing("-", with: " "), SettingUnit.humanReadable(of: $0.value, key: $0.key) ?? $0.value]
+        }
+        let exchange =
+            queue.definition?["arguments"]?["x-dead-letter-exchange"]
+            ?? queue.definition?["effective_policy_definition"]?["dead-letter-exchange"]
+        let routed = exchange?.text.map { "to the exchange \(ExchangeCommand.pathName($0))" }
+        table.rows.append(["dead letters", queue.report?.deadLetterTopic ?? routed ?? "not kept"])
+        try TextTable.printText(table.text(withHeadings: false) + BindingDestinationKind.table(of: bindings))
+        for note in notes { session.printDiagnostic(note) }
+    }
+
+    @Sendable private static func runPublish(_ arguments: Arguments) throws {
+        let name = try arguments.required(0, name: "QUEUE")
+        let session = try Session(arguments)
+        var found = try ResolvedQueue.require(name, arguments: arguments, session: session)
+        guard let topic = found.topic, !arguments.has("--set") else {
+            if let option = ["-k", "-K", "--delay", "--deliver-at", "--report"].first(where: arguments.has) {
+                throw UsageError(description: "\(option) works neither with --set nor for a temporary queue")
+            }
+            try found.fetchDefinition(session)
+            guard found.host == arguments.virtualHost else {
+                throw UsageError(description: "--set needs -p and the queue's own name")
+            }
+            return try MessageSender(arguments, session: session, queue: found.name).run()
+        }
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
+        let queue = QueueConfiguration(Dictionary(entries.map { ($0.name, $0.value ?? "") }) { first, _ in first })
+        // A batch is accepted or rejected as a whole, so small batches are needed to fill a queue close to its limit.
+        let maxBatchRecords = min(
+            queue.maxRecords.map { $0 / 1000 } ?? .max, queue.maxBytes.map { $0 / 100_000 } ?? .max)
+        try ProduceJob(arguments, queue: (topic, queue.rejectsOnOverflow ? max(1, maxBatchRecords) : .max)).run()
+    }
+
+    @Sendable private static func runGet(_ arguments: Arguments) throws {
+        let wanted = try arguments.int("-n", in: 1...Int.max) ?? 1
+        let session = try Session(arguments)
+        var queue = try queue(arguments, session: session, isExact: true)
+        guard !queue.isStream else {
+            throw Failure(
+                "a stream keeps its messages; martlet consume \(queue.topic ?? "") --offset start -e prints them")
+        }
+        guard let report = queue.report, !arguments.has("--requeue") else {
+            try queue.fetchDefinition(session)
+            return try QueueTransfer.get(wanted, of: queue, arguments: arguments, session: session)
+        }
+        let count = min(wanted, report.readyCount ?? wanted)
+        guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+        try WorkJob(arguments, queue: (report.topic, count)).run()
+    }
+
+    @Sendable private static func runPurge(_ arguments: Arguments) throws {
+        let session = try Session(arguments)
+        var queue = try queue(arguments, session: session, isExact: true)
+        try queue.fetchDefinition(session)
+        guard !queue.isStream else {
+            throw Failure("a stream keeps its messages; martlet topic delete-records \(queue.topic ?? "") deletes some")
+        }
+        let held = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
+        let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
+        let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : held) ?? "all"
+        let extent = keepsUnacked ? "" : ", also those that workers hold"
+        try arguments.confirm("Delete \(count) messages of queue \(queue.name.printable)\(arguments.inHost)\(extent)?")
+        if !keepsUnacked, let topic = queue.log?.name {
+            let all = [(TopicPartition(topic, 0), Offset(-1))]
+            let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(all, completion: $1) }
+            if let error = outcomes.first?.error { throw Failure(error) }
+        } else {
+            try session.send(.delete, path: queue.path + ["contents"])
+        }
+        session.printDiagnostic("deleted \(count) messages of queue \(queue.name.printable)")
+    }
+
+    @Sendable private static func runDelete(_ arguments: Arguments) throws {
+        _ = try arguments.required(0, name: "QUEUE")
+        try arguments.confirm(
+            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all messages and dead letters?"
+        )
+        let session = try Session(arguments)
+        for name in arguments.positional {
+            let find =
+                arguments.has("--if-exists")
+                ? ResolvedQueue.find : { try ResolvedQueue.require($0, arguments: $1, session: $2, isExact: $3) }
+            guard let queue = try find(name, arguments, session, true) else { continue }
+            if let topic = queue.log?.name {
+                try deleteLog(topic, session: session)
+            } else {
+                try session.send(.delete, path: queue.path)
+            }
+            session.printDiagnostic("deleted queue \(queue.name.printable)")
+        }
+    }
+
+    private static func deleteLog(_ topic: String, session: Session) throws {
+        // Delete only the default dead-letter topic; one with a custom name may be shared with other groups.
+        let deadLetterTopic = try session.values(of: DeadLetterTopic.nameKey, for: [.group(topic)])[topic]
+        let topics =
+            [topic]
+            + (deadLetterTopic == QueueCreation.deadLetterTopic(of: topic)
+                ? [QueueCreation.deadLetterTopic(of: topic)] : [])
+        let outcomes: [Admin.Outcome] = try session.admin { $0.deleteTopics(topics, completion: $1) }
+        if let error = outcomes.first(where: { $0.name == topic })?.error { throw Failure(error) }
+        let coordinator = session.coordinator(of: topic)
+        // Best effort: a group with members cannot be deleted, but its records are already gone.
+        try? session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
+    }
+}

@@ -1,0 +1,126 @@
+// `martlet scheduled …`: lists and cancels pending delayed records.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import KafkaProtocol
+
+package enum ScheduledCommand {
+    package static let spec = CommandSpec(
+        name: "scheduled", aliases: ["delayed"], summary: "List and cancel delayed records that wait for their time.",
+        subcommands: [list, cancel])
+
+    private static let keyOption = OptionSpec("-k", "--key", value: "KEY", help: "Only the records with this key.")
+
+    private static let list = CommandSpec(
+        name: "list", aliases: ["ls"], summary: "Show what waits.", arguments: "[TOPIC]",
+        details: """
+            Without a topic it shows how many records wait for each one. With a topic it shows the first that are due, with the first 200
+            bytes of key and value. martlet produce --delay writes such records, as does any client with the header martlet-delay.
+            """,
+        options: [
+            keyOption,
+            OptionSpec("-n", "--max-messages", value: "N", help: "Number of records to show, up to 1000. Default: 20."),
+            CommandSpec.outputOption, CommandSpec.headersOption,
+        ],
+        examples: [
+            ("martlet scheduled list", "count the delayed records of all topics"),
+            ("martlet scheduled list timeouts --key order-17", "show what waits with one key"),
+        ], run: runList)
+
+    private static let cancel = CommandSpec(
+        name: "cancel", summary: "Cancel delayed records, so that they never appear.", arguments: "TOPIC [ID…]",
+        details:
+            "martlet scheduled list TOPIC shows the ids. The exit code is 0 only if all that is meant was found and is cancelled.",
+        options: [keyOption, OptionSpec("--all", "All records that wait for the topic."), CommandSpec.yesOption],
+        examples: [
+            ("martlet scheduled cancel timeouts --key order-17", "cancel the records with one key"),
+            ("martlet scheduled cancel timeouts 2026-11-21/3/1042", "cancel one record"),
+        ], run: runCancel)
+
+    private static let incompleteResultMessage =
+        "some logs of delayed records have no leader that responds; see martlet cluster health, and try again"
+
+    @Sendable private static func runList(_ arguments: Arguments) throws {
+        try arguments.requireAtMost(1)
+        _ = try arguments.wantsJson()
+        let topic = arguments.positional.first
+        let key = arguments.value("-k")
+        let count = try arguments.int("-n", in: 1...1000) ?? 20
+        guard topic != nil || key == nil else { throw UsageError(description: "--key needs a topic") }
+        let session = try Session(arguments)
+        if let topic { try require(topic, session: session) }
+        let found: DelayedRecords = try session.admin { admin, done in
+            admin.delayedRecords(of: topic, choice: key.map { .key($0) } ?? .all, count: count, completion: done)
+        }
+        if let topic {
+            try Listing(
+                found.rows, .both("ID", key: "id") { .string($0.id) }, .time("DUE", key: "due") { $0.due },
+                .both("PARTITION", key: "partition") { .int($0.partition) },
+                .both("KEY", key: "key") { .optional($0.key) },
+                .both("VALUE", key: "value") { .optional($0.value) }
+            ).print(arguments)
+            if case let total = found.counts[topic] ?? 0, total > found.rows.count, !session.isQuiet {
+                session.printDiagnostic("\(total) records wait for \(topic) in all")
+            }
+        } else {
+            try Listing(
+                found.counts.sorted(by: <),
+                .both("TOPIC", key: "topic") { .string($0.key.isEmpty ? "(exchanges of AMQP)" : $0.key) },
+                .both("WAITING", key: "waiting") { .int($0.value) }
+            ).print(arguments)
+        }
+        guard found.isComplete else { throw Failure("the list is not whole: \(incompleteResultMessage)") }
+    }
+
+    private static func require(_ topic: String, session: Session) throws {
+        let found: Result<TopicInfo, ClientError> = session.result { $0.topic(topic, completion: $1) }
+        if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
+    }
+
+    private static func choices(_ arguments: Arguments) throws -> [DelayedRecordSelector] {
+        let ids = arguments.positional.dropFirst()
+        guard [!ids.isEmpty, arguments.has("-k"), arguments.has("--all")].count(where: \.self) == 1 else {
+            throw UsageError(description: "name the records by one of: their ids, --key KEY, --all")
+        }
+        for id in ids {
+            let parts = id.split(separator: "/").map(String.init)
+            guard parts.count == 3, TimeExpression.calendar(parts[0]) != nil, Int32(parts[1]) != nil,
+                Int64(parts[2]) != nil
+            else {
+                throw UsageError(
+                    description: "\(id.printable): expected an id such as 2026-11-21/3/1042; --key KEY cancels by key")
+            }
+        }
+        return ids.isEmpty ? [arguments.value("-k").map { .key($0) } ?? .all] : ids.map { .id($0) }
+    }
+
+    @Sendable private static func runCancel(_ arguments: Arguments) throws {
+        let topic = try arguments.required(0, name: "TOPIC")
+        let choices = try choices(arguments)
+        let session = try Session(arguments)
+        try require(topic, session: session)
+        if arguments.has("--all") { try arguments.confirm("Cancel all delayed records of \(topic.printable)?") }
+        var count = 0
+        var failure: Failure?
+        for choice in choices {
+            let done: DelayedRecords = try session.admin {
+                $0.cancelDelayedRecords(of: topic, choice: choice, completion: $1)
+            }
+            count += done.cancelledCount
+            if let problem = done.problem ?? (done.isComplete ? nil : incompleteResultMessage) {
+                failure = Failure("not all may be cancelled: \(problem.printable)")
+            } else if done.cancelledCount == 0, !arguments.has("--all") {
+                failure =
+                    failure
+                    ?? Failure("no such record waits: it has appeared already, or was cancelled", code: .notFound)
+            }
+        }
+        if count > 0 || failure == nil {
+            session.printDiagnostic("cancelled \(count) record\(count == 1 ? "" : "s") of \(topic)")
+        }
+        if let failure { throw failure }
+    }
+}

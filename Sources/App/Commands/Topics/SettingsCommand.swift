@@ -1,0 +1,254 @@
+// The subcommands `settings`, `set` and `unset` for topics, groups and brokers.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Configuration
+import Reactor
+
+/// The kind of resource whose configuration a command reads or changes.
+struct SettingsCommand: Sendable {
+    /// The parent command: `topic`, `group` or `cluster`.
+    let noun: String
+    /// The argument for the name. Nil for the cluster, where --node selects a broker.
+    let argument: String?
+    /// A closure, because command specs are built on every launch and few commands need the settings table.
+    let keys: @Sendable () -> KeyTable
+    /// An example configuration and its effect.
+    let example: (setting: String, meaning: String)
+
+    static let topic = SettingsCommand(
+        noun: "topic", argument: "TOPIC", keys: { .topic }, example: ("retention.ms=1d", "keep records for a day"))
+    static let group = SettingsCommand(
+        noun: "group", argument: "GROUP", keys: { .group },
+        example: ("consumer.session.timeout.ms=10s", "detect failed members sooner"))
+    static let cluster = SettingsCommand(
+        noun: "cluster", argument: nil, keys: { .broker },
+        example: ("log.retention.ms=3d", "set the default of all topics"))
+
+    private var table: KeyTable { keys() }
+    private var usage: String { argument.map { $0 + " " } ?? "" }
+    /// The name in the examples.
+    private var sample: String { argument.map { $0 == "TOPIC" ? " logs" : " readers" } ?? "" }
+    private var changeOptions: [OptionSpec] {
+        let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation if the change deletes records.")
+        switch noun {
+        case "cluster":
+            return [
+                OptionSpec("--node", value: "ID", help: "Change only this broker. Default: all brokers."), yesOption,
+            ]
+        case "topic": return [yesOption]
+        default: return []
+        }
+    }
+
+    // MARK: Commands
+
+    var settings: CommandSpec {
+        CommandSpec(
+            name: "settings",
+            summary: argument == nil ? "Show the configuration of a broker." : "Show the configuration of a \(noun).",
+            arguments: usage + "[WORD…]",
+            details: """
+                With words, prints only the keys that contain one of them. FROM is the source of a value: topic or group (set
+                for the topic or group), broker or cluster (set at run time for one or all brokers), static (the configuration
+                file of the node), default.
+                """,
+            options: [
+                CommandSpec.outputOption, CommandSpec.headersOption,
+                OptionSpec("--changed", "Print only values that differ from the default."),
+            ]
+                + (argument == nil
+                    ? [
+                        OptionSpec(
+                            "--node", value: "ID", help: "Show this broker. Default: the one with the lowest id.")
+                    ] : []),
+            examples: [
+                ("martlet \(noun) settings\(sample) timeout retention", "print the keys about timeouts and retention")
+            ],
+            run: { try show($0) })
+    }
+
+    var set: CommandSpec {
+        CommandSpec(
+            name: "set",
+            summary: argument == nil ? "Set configurations of brokers." : "Set configurations of a \(noun).",
+            arguments: usage + "KEY=VALUE…",
+            details: """
+                Times and sizes may have units: 90s, 12h, 7d; 512K, 10M, 1G or KiB, MiB, GiB (powers of 1024); KB, MB, GB
+                (powers of 1000).
+                """,
+            options: changeOptions + [
+                OptionSpec(
+                    "--file", "--add-config-file", value: "FILE",
+                    help: "Read KEY=VALUE from a file, too, such as passwords.")
+            ], examples: [("martlet \(noun) set\(sample) \(example.setting)", example.meaning)],
+            run: { arguments in
+                var (resource, operands) = try target(arguments)
+                operands += try arguments.value("--file").map(settings(ofFile:)) ?? []
+                guard !operands.isEmpty else { throw UsageError(description: "KEY=VALUE is missing") }
+                try alter(
+                    arguments, resource: resource, changes: try operands.map { try change($0) },
+                    session: Session(arguments))
+            })
+    }
+
+    var unset: CommandSpec {
+        let key = example.setting.prefix { $0 != "=" }
+        return CommandSpec(
+            name: "unset",
+            summary: argument == nil
+                ? "Return configurations of brokers to their defaults."
+                : "Return configurations of a \(noun) to their defaults.",
+            arguments: usage + "KEY…", options: changeOptions,
+            examples: [("martlet \(noun) unset\(sample) \(key)", "use the default again")], run: { try remove($0) })
+    }
+
+    // MARK: Parsing
+
+    private func target(_ arguments: Arguments) throws(UsageError) -> (ConfigResource, [String]) {
+        guard let argument else {
+            return (
+                .broker(try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }),
+                arguments.positional
+            )
+        }
+        let name = try arguments.required(0, name: argument)
+        return (noun == "topic" ? .topic(name) : .group(name), Array(arguments.positional.dropFirst()))
+    }
+
+    /// Parses `KEY=VALUE` and converts the value to the form of the protocol.
+    func pair(_ text: String) throws(UsageError) -> (name: String, value: String) {
+        guard let equals = text.firstIndex(of: "="), equals > text.startIndex else {
+            throw UsageError(description: "'\(Arguments.key(in: text))': expected KEY=VALUE")
+        }
+        let name = String(text[..<equals])
+        if noun == "topic", table[name] == nil, let own = topicSynonyms.first(where: { $0.value.contains(name) })?.key {
+            throw UsageError(description: "\(name) is a broker configuration; for topics use \(own)")
+        }
+        if noun == "cluster", table[name]?.mode == .readOnly {
+            throw UsageError(
+                description:
+                    "\(name) cannot be changed at run time; change the configuration of the node and restart it")
+        }
+        return (name, try SettingValue.plain(String(text[text.index(after: equals)...]), of: name, in: table))
+    }
+
+    private func change(_ text: String) throws(UsageError) -> ConfigChange {
+        let pair = try pair(text)
+        return ConfigChange(pair.name, operation: .set, value: pair.value)
+    }
+
+    private func settings(ofFile path: String) throws -> [String] {
+        guard let content = try InputFile.contents(of: path, limit: 1 << 20) else {
+            throw Failure("\(path) is too large")
+        }
+        return parseProperties(try propertiesText(content.array), file: path).map { "\($0.key)=\($0.value)" }
+    }
+
+    // MARK: Running
+
+    private func alter(
+        _ arguments: Arguments, resource: ConfigResource, changes: [ConfigChange], session: Session
+    ) throws {
+        if !arguments.has("-y"),
+            let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock)
+        {
+            try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
+        }
+        try session.admin { $0.alterConfigs(resource, changes: changes, completion: $1) }
+        session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
+        guard noun == "group", !session.isQuiet else { return }
+        if let hint = session.typeHint(resource.name, changes: changes) { session.printDiagnostic(hint) }
+        if let topic = changes.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !topic.isEmpty {
+            if let hint = session.deadLetterHint(topic) { session.printDiagnostic(hint) }
+        }
+    }
+
+    private func texts(_ changes: [ConfigChange]) -> String {
+        let texts = changes.map { change in
+            guard let value = change.value else { return "\(change.name) has its default value" }
+            guard !table.isSecret(change.name) else { return "\(change.name)=[hidden]" }
+            return "\(change.name)=\(value)"
+                + (SettingUnit.humanReadable(of: value, key: change.name).map { " (\($0))" } ?? "")
+        }
+        return texts.joined(separator: ", ")
+    }
+
+    private func name(_ resource: ConfigResource) -> String {
+        switch resource {
+        case .broker(nil): "all brokers"
+        case .broker(let id?): "broker \(id)"
+        default: "\(noun) \(resource.name)"
+        }
+    }
+
+    private func remove(_ arguments: Arguments) throws {
+        let (resource, keys) = try target(arguments)
+        guard !keys.isEmpty else { throw UsageError(description: "KEY is missing") }
+        let session = try Session(arguments)
+        let described: [ConfigEntry] = try session.admin { $0.describeConfigs(resource, completion: $1) }
+        // Another version may have keys that are neither described nor in the table. They can be removed, too.
+        let known = described.map(\.name) + table.keys.map(\.name)
+        for key in keys where !known.contains(key) {
+            guard let similar = closest(to: key, known: known) else { continue }
+            throw Failure("\(noun)s have no configuration \(key); did you mean \(similar)?", code: .notFound)
+        }
+        try alter(
+            arguments, resource: resource, changes: keys.map { ConfigChange($0, operation: .delete, value: nil) },
+            session: session)
+    }
+
+    private func show(_ arguments: Arguments) throws {
+        _ = try arguments.wantsJson()
+        var (resource, operands) = try target(arguments)
+        let session = try Session(arguments)
+        if resource == .broker(nil) {
+            let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
+            guard let first = cluster.brokers.map(\.id).min() else {
+                throw Failure("no broker is running", code: .unreachable)
+            }
+            resource = .broker(first)
+            session.printDiagnostic("showing broker \(first); --node selects another broker")
+        }
+        let described = resource
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(described, completion: $1) }
+        let found = entries.filter { entry in
+            (operands.isEmpty || operands.contains { entry.name.contains($0) })
+                && !(arguments.has("--changed") && entry.source == 5)
+        }
+        try ConfigEntry.listing(found).print(arguments)
+    }
+}
+
+extension Session {
+    /// Returns a warning if a changed setting does not apply to the group's protocol.
+    fileprivate func typeHint(_ group: String, changes: [ConfigChange]) -> String? {
+        let coordinator = coordinator(of: group)
+        let found: DescribedGroup? = try? admin { $0.describeGroup(coordinator.value, completion: $1) }
+        // An empty group's type is decided by the next member that joins.
+        guard let found, !found.members.isEmpty else { return nil }
+        let others = ["consumer.", "share.", "streams."].filter { $0 != found.type + "." }
+        guard let change = changes.first(where: { change in others.contains(where: change.name.hasPrefix) }) else {
+            return nil
+        }
+        let advice = found.type == "classic" ? "; change the configuration of its consumers" : ""
+        return "\(change.name) has no effect on group \(group), since it is a \(found.type) group\(advice)"
+    }
+}
+
+extension ConfigEntry {
+    var meaning: String? { value.flatMap { SettingUnit.humanReadable(of: $0, key: name) } }
+
+    var shownValue: String { isSensitive ? "[hidden]" : value ?? "-" }
+
+    static func listing(_ entries: [ConfigEntry]) -> Listing<ConfigEntry> {
+        Listing(
+            entries, .both("SETTING", key: "name") { .string($0.name) },
+            .both("VALUE", key: "value", value: { .optional($0.value) }, cell: \.shownValue),
+            .table("MEANS") { $0.meaning ?? "-" }, .both("FROM", key: "source") { .string($0.sourceName) },
+            .json("readOnly") { .bool($0.isReadOnly) })
+    }
+}

@@ -1,0 +1,159 @@
+// `martlet topic delete-records`: deletes the oldest records of partitions. Prints the plan; `--execute` applies it.
+
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+
+enum TopicDeleteRecords {
+    static let spec = CommandSpec(
+        name: "delete-records", aliases: ["trim-prefix"], summary: "Delete the records before an offset or a time.",
+        arguments: "TOPIC[:PARTITION,…]…",
+        details: """
+            Prints the new start offsets; --execute deletes the records permanently. COUNT is the maximum number of deleted
+            records: after compaction and transactions it may be lower.
+            """,
+        options: [
+            OptionSpec(
+                "--before", "--offset", value: "PLACE", help: "Delete before an offset, the end, or a time such as -7d."
+            ),
+            OptionSpec("--partitions", "-p", value: "N,…", help: "Delete only in these partitions of the topics."),
+            OptionSpec(
+                "--from-file", "--offset-json-file", value: "FILE",
+                help: "Read lines of topic,partition,offset or Kafka's JSON."),
+            OptionSpec("--execute", "Delete the records."),
+            OptionSpec("--dry-run", "Only print the plan. This is the default."),
+            CommandSpec.outputOption, CommandSpec.headersOption,
+        ],
+        examples: [
+            ("martlet topic delete-records logs --before -7d", "print the plan for records older than a week"),
+            (
+                "martlet topic delete-records logs:0 --before 1000 --execute",
+                "delete the records below offset 1000 in one partition"
+            ),
+            ("martlet topic delete-records logs --before end --execute", "delete all records of a topic"),
+        ],
+        runForCode: run)
+
+    private enum Cutoff {
+        case offset(Offset)
+        case found(OffsetSpec)
+    }
+
+    /// The new log start offset of a partition.
+    private struct Deletion {
+        var partition: TopicPartition
+        var begin: Offset
+        var newBegin: Offset
+        var count: Int64 { newBegin - begin }
+    }
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        _ = try arguments.wantsJson()
+        let before = try arguments.value("--before").map { try cutoff($0) }
+        let table = try arguments.value("--from-file").map { try offsets(ofFile: $0) }
+        guard (before == nil) != (table == nil) else {
+            throw UsageError(description: "expected either --before or --from-file")
+        }
+        guard table == nil || arguments.positional.isEmpty else {
+            throw UsageError(description: "--from-file cannot be combined with topics")
+        }
+        let scope = try TopicScope(arguments.positional, partitions: arguments.value("--partitions"))
+        guard table != nil || !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
+        let session = try Session(arguments)
+        let cutoffs: [(TopicPartition, Cutoff)]
+        if let table {
+            cutoffs = table.offsets(of: "").map {
+                ($0.key, $0.value.offset == .none ? .found(.end) : .offset($0.value.offset))
+            }
+            .sorted { $0.0 < $1.0 }
+        } else {
+            cutoffs = try scope.partitions(session).compactMap { partition in before.map { (partition, $0) } }
+        }
+        let deletions = try deletions(cutoffs, session: session)
+        let isExecuted = arguments.shouldExecute
+        let due = deletions.filter { $0.count > 0 }
+        try Listing(
+            deletions,
+            .both("TOPIC", key: "topic") { .string($0.partition.topic) },
+            .both("PARTITION", key: "partition") { .int($0.partition.partition) },
+            .both("BEGIN", key: "begin") { .int($0.begin.rawValue) },
+            .both("NEW-BEGIN", key: "newBegin") { .int($0.newBegin.rawValue) },
+            .both("COUNT", key: "count") { .int($0.count) }
+        ).print(arguments) { .object([("executed", .bool(isExecuted)), ("partitions", $0)]) }
+        guard !due.isEmpty else {
+            session.printDiagnostic("there are no records to delete")
+            return 0
+        }
+        if isExecuted { return try delete(due, session: session) }
+        session.printDiagnostic("nothing was deleted; --execute deletes the records")
+        return 0
+    }
+
+    private static func offsets(ofFile path: String) throws -> OffsetTable {
+        let table = try OffsetTable(path: path, allowsEnd: true)
+        // Reject group offsets: other groups may not have read that far.
+        guard let group = table.names.first(where: { !$0.isEmpty }) else { return table }
+        throw Failure(
+            "\(path) has offsets of groups, such as '\(group.printable)'; expected topic,partition,offset", code: .usage
+        )
+    }
+
+    /// A plain number is always an offset here. If it could be a time, a mistake would delete records.
+    private static func cutoff(_ text: String) throws(UsageError) -> Cutoff {
+        if text == "end" || text == "latest" { return .found(.end) }
+        if let offset = Int64(text), offset >= 0 { return .offset(Offset(offset)) }
+        let time = TimeExpression.time(
+            text.hasPrefix("@") ? String(text.dropFirst()) : text, now: SystemClock().wallClock)
+        guard let time else {
+            throw UsageError(description: "--before \(text): expected an offset, end, or a time such as -7d")
+        }
+        return .found(.time(time))
+    }
+
+    /// Computes the new start offsets. An offset outside of a partition becomes its start or end.
+    private static func deletions(_ cutoffs: [(TopicPartition, Cutoff)], session: Session) throws -> [Deletion] {
+        let requested = cutoffs.flatMap { partition, cutoff -> [(TopicPartition, OffsetSpec)] in
+            guard case .found(let cutoff) = cutoff, cutoff != .end else {
+                return [(partition, .start), (partition, .end)]
+            }
+            return [(partition, .start), (partition, .end), (partition, cutoff)]
+        }
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(requested) }
+        return cutoffs.compactMap { partition, cutoff in
+            func offset(_ spec: OffsetSpec) -> Offset? { offsets[partition]?[spec] }
+            guard let start = offset(.start), let end = offset(.end) else { return nil }
+            let wanted: Offset =
+                switch cutoff {
+                case .offset(let offset): offset
+                // All records are older than the given time.
+                case .found(let cutoff): offset(cutoff).flatMap { $0 == .none ? nil : $0 } ?? end
+                }
+            return Deletion(partition: partition, begin: start, newBegin: min(max(wanted, start), end))
+        }
+    }
+
+    /// Deletes the records and returns the exit code. Prints the errors of single partitions.
+    private static func delete(_ deletions: [Deletion], session: Session) throws -> Int32 {
+        let before = deletions.map { ($0.partition, $0.newBegin) }
+        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(before, completion: $1) }
+        var code: Int32 = 0
+        for outcome in outcomes {
+            guard let error = outcome.error else { continue }
+            code = Failure.exitCode(of: error)
+            if case .refused(.policyViolation, _) = error {
+                Diagnostics.print(
+                    "martlet: \(outcome.partition): the topic is compacted; "
+                        + "records can be deleted only if its cleanup.policy contains delete")
+            } else {
+                Diagnostics.print("martlet: \(error)")
+            }
+        }
+        let count = outcomes.count { $0.error == nil }
+        if count > 0 { session.printDiagnostic("deleted records of \(count) partition\(count == 1 ? "" : "s")") }
+        return code
+    }
+}

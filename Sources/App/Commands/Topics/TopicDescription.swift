@@ -1,0 +1,69 @@
+// The output of `martlet topic describe`.
+
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+struct TopicDescription {
+    /// The keys that are always printed, in this order.
+    private static let shown = [
+        "cleanup.policy", "retention.ms", "retention.bytes", "segment.bytes", "max.message.bytes",
+        "min.insync.replicas",
+        "compression.type", "durability",
+    ]
+
+    var topic: TopicInfo
+    /// The configuration of the topic. Nil if the broker does not return it.
+    var settings: [ConfigEntry]?
+    /// Descriptions of records that brokers have lost.
+    var gaps: [String]
+
+    func text(withHeadings: Bool) -> String {
+        let replicas = topic.partitions.first?.replicas.count ?? 0
+        let head =
+            "topic \(topic.name.printable)  id \(topic.id)  partitions \(topic.partitions.count)  replicas \(replicas)\n"
+        var lines = TextTable("", "")
+        lines.rows = listed.map { entry in
+            let meaning = entry.meaning.map { " (\($0))" } ?? ""
+            return ["  \(entry.name)=\(entry.shownValue)\(meaning)", entry.sourceName]
+        }
+        return head + lines.text(withHeadings: false) + partitions.table.text(withHeadings: withHeadings)
+            + gaps.map { $0.printable + "\n" }.joined()
+    }
+
+    /// The common keys, then the other keys that the topic sets itself.
+    private var listed: [ConfigEntry] {
+        let all = settings ?? []
+        return TopicDescription.shown.compactMap { name in all.first { $0.name == name } }
+            + overrides.filter { !TopicDescription.shown.contains($0.name) }
+    }
+
+    private var overrides: [ConfigEntry] { (settings ?? []).filter { $0.source == 1 } }
+
+    private func list(_ nodes: [NodeId]) -> String { nodes.map { "\($0)" }.joined(separator: ",") }
+
+    private var partitions: Listing<PartitionInfo> {
+        Listing(
+            topic.partitions, .both("PARTITION", key: "partition") { .int($0.partition) },
+            .both(
+                "LEADER", key: "leader", value: { .int($0.leader.rawValue) },
+                cell: { $0.leader == .none ? "none" : "\($0.leader)" }),
+            .both("EPOCH", key: "leaderEpoch") { .int($0.leaderEpoch.rawValue) },
+            .both("REPLICAS", key: "replicas", value: { .nodes($0.replicas) }, cell: { list($0.replicas) }),
+            .both("ISR", key: "isr", value: { .nodes($0.inSync) }, cell: { list($0.inSync) }),
+            .both("OFFLINE", key: "offline") { .nodes($0.offline) })
+    }
+
+    var json: Json {
+        .object([
+            ("name", .string(topic.name)), ("id", .string(topic.id.description)),
+            ("internal", .bool(topic.isInternal)), ("partitions", .array(partitions.objects)),
+            ("missingRecords", .array(gaps.map(Json.string))),
+            // The values that the topic sets itself, and all effective values.
+            ("configs", settings == nil ? .null : .object(overrides.map { ($0.name, .optional($0.value)) })),
+            ("settings", settings.map { .array(ConfigEntry.listing($0).objects) } ?? .null),
+        ])
+    }
+}

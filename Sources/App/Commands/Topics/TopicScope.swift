@@ -1,0 +1,59 @@
+// The topics and partitions that the arguments of a command select.
+
+import Basics
+import ClientCore
+import CommandKit
+import KafkaProtocol
+
+/// Topics or partitions from arguments of the form `TOPIC[:PARTITION,…]`.
+struct TopicScope {
+    private var items: [(topic: String, partitions: [Int32]?)] = []
+
+    /// `partitions` is a list such as `0,1`. It applies to topics without partitions of their own.
+    init(_ texts: some Sequence<String>, partitions: String? = nil) throws(UsageError) {
+        var numbers: [Int32]?
+        if let partitions { numbers = try TopicScope.numbers(partitions, in: "--partitions \(partitions)") }
+        for text in texts {
+            let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
+            guard parts.count == 2 else {
+                // As in rpk, commas separate several topics.
+                items += text.split(separator: ",").map { (String($0), numbers) }
+                continue
+            }
+            items.append((String(parts[0]), try TopicScope.numbers(parts[1], in: text)))
+        }
+    }
+
+    private static func numbers(_ list: some StringProtocol, in text: String) throws(UsageError) -> [Int32] {
+        var numbers: [Int32] = []
+        for number in list.split(separator: ",") {
+            guard let number = Int32(number), number >= 0 else {
+                throw UsageError(description: "'\(text)': expected partition numbers separated by commas")
+            }
+            numbers.append(number)
+        }
+        return numbers
+    }
+
+    var isEmpty: Bool { items.isEmpty }
+    var namesPartitions: Bool { items.contains { $0.partitions != nil } }
+
+    func contains(_ partition: TopicPartition) -> Bool {
+        items.contains { $0.topic == partition.topic && $0.partitions?.contains(partition.partition) ?? true }
+    }
+
+    /// Returns all selected partitions.
+    func partitions(_ session: Session) throws -> [TopicPartition] {
+        var found: [TopicPartition] = []
+        for (topic, numbers) in items {
+            let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
+            for number in numbers ?? info.partitions.map(\.partition) {
+                guard info[number] != nil else {
+                    throw Failure("topic '\(topic)' has no partition \(number)", code: .notFound)
+                }
+                found.append(TopicPartition(topic, number))
+            }
+        }
+        return Array(Set(found)).sorted()
+    }
+}

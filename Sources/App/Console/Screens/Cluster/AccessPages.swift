@@ -1,0 +1,155 @@
+// Console pages for ACLs, users and client quotas.
+
+import Acl
+import AdminClient
+import Basics
+import ClientCore
+import KafkaProtocol
+
+enum AccessPages {
+    private enum Tab: String, CaseIterable {
+        case rules = "Rules"
+        case users = "Users"
+        case quotas = "Quotas"
+
+        var screen: String { self == .rules ? "access" : rawValue.lowercased() }
+    }
+
+    private static let maxRejections = 20
+
+    private static func page(_ tab: Tab, body: Html) -> PageResponse {
+        let links = Tab.allCases.map { other -> Html in
+            Layout.menuItem(other.rawValue, address: "\(other.screen)", isCurrent: other == tab)
+        }
+        let whole: Html = "<h1>Access</h1><nav class=\"tabs\" aria-label=\"Access\"><ul>\(links)</ul></nav>\(body)"
+        return .page(Page(title: "Access: \(tab.rawValue)", section: .access, body: whole))
+    }
+
+    private static let noAuthorizerWarning = Layout.note(
+        .warning,
+        content:
+            "<strong>Everybody may do everything.</strong> This cluster has no authorizer: set <code>authorizer.class.name</code>."
+    )
+
+    // MARK: ACLs
+
+    static func rules(_ request: PageRequest) throws -> PageResponse {
+        if let form = request.form { return try AclForms.change(form, userSession: request.userSession) }
+        let listed: Result<[AccessRule], ClientError> = request.userSession.result {
+            $0.listAcls(AccessFilter(), completion: $1)
+        }
+        if case .failure(.refused(.securityDisabled, _)) = listed { return page(.rules, body: noAuthorizerWarning) }
+        let found = try listed.get()
+        let searchTerm = request.query["q"].lowercased()
+        let shown = found.filter { searchTerm.isEmpty || "\($0)".lowercased().contains(searchTerm) }
+        var table = Table(
+            "Rules", columns: [.text("Who"), .text("May"), .text("Do"), .text("With"), .text("From"), .text("")])
+        table.emptyMessage = searchTerm.isEmpty ? "There are no rules." : "No rule has “\(searchTerm)”."
+        table.fill(shown, query: request.query) { rule in
+            [
+                "\(rule.principal == AccessRule.everybody ? "everybody" : rule.principal.description)",
+                rule.permission == .allow ? Layout.badge(.good, text: "may") : Layout.badge(.bad, text: "must not"),
+                "\(AclForms.displayName(rule.operation))",
+                "\(AclForms.displayName(rule.type)) \(rule.name)\(rule.pattern == .prefixed ? "…" : "")",
+                "\(rule.host == "*" ? "anywhere" : rule.host)",
+                AclForms.deleteButton(rule, userSession: request.userSession),
+            ]
+        }
+        let body: Html = """
+            <h2>Check a right</h2>
+            \(AclForms.permissionCheckForm(request.query))
+            \(try AclForms.permissionCheckResult(request, rules: found))
+            \(rejections(request.userSession))
+            <h2>Rules</h2>
+            \(FormField.search("Find a user, topic or group", query: request.query))
+            \(table.html)
+            <h2>New rule</h2>
+            \(AclForms.creationForm(request.userSession))
+            """
+        return page(.rules, body: body)
+    }
+
+    /// Recent authorization failures, each linked to an explanation. Empty if the user may not view them.
+    private static func rejections(_ userSession: UserSession) -> Html {
+        let listed: [RejectionInfo]? = try? userSession.perform { $0.listRejections(completion: $1) }
+        guard let listed, !listed.isEmpty else { return .none }
+        var table = Table(
+            "Refused lately",
+            columns: [.text("Time"), .text("Who"), .text("Wanted to"), .text("From"), .number("Times"), .text("")])
+        table.rows = listed.prefix(maxRejections).map { rejection in
+            let checkQuery = Query().with(
+                ("user", rejection.principal), ("operation", rejection.operation), ("type", rejection.type),
+                ("name", rejection.name))
+            let operation = AccessOperation(rejection.operation)
+            let type = ResourceType(rejection.type)
+            let what =
+                "\(operation.map { AclForms.displayName($0) } ?? "") \(type.map { AclForms.displayName($0) } ?? "") \(rejection.name)"
+            return [
+                DisplayFormat.time(rejection.time), "\(rejection.principal)", "\(what)", "\(rejection.host)",
+                "\(DisplayFormat.count(rejection.count))",
+                "<a href=\"access?\(checkQuery.text)\">Why?</a>",
+            ]
+        }
+        return "<h2>Refused lately</h2>\(table.html)"
+    }
+
+    // MARK: Users
+
+    static func users(_ request: PageRequest) throws -> PageResponse {
+        var note = Html.none
+        if let form = request.form { note = try UserForms.change(form, userSession: request.userSession) }
+        let found: [UserInfo] = try request.userSession.perform { $0.listUsers(completion: $1) }
+        let searchTerm = request.query["q"].lowercased()
+        let users = Dictionary(grouping: found, by: \.name).filter {
+            searchTerm.isEmpty || $0.key.lowercased().contains(searchTerm)
+        }
+        var table = Table("Users", columns: [.text("User"), .text("Logs in by"), .text("")])
+        table.emptyMessage =
+            searchTerm.isEmpty
+            ? "No user has a password in the cluster. Others may be in the configuration of the brokers."
+            : "No user has “\(searchTerm)”."
+        table.fill(users.sorted { $0.key < $1.key }, query: request.query) { name, entries in
+            [
+                "\(name)", "\(entries.map(UserForms.mechanism).joined(separator: ", "))",
+                UserForms.deleteButton(name, userSession: request.userSession),
+            ]
+        }
+        let body: Html = """
+            \(note)\(FormField.search("Find a user", query: request.query))
+            \(table.html)
+            <h2>New user, or new password</h2>\(UserForms.creationForm(request.userSession))
+            """
+        return page(.users, body: body)
+    }
+
+    // MARK: Quotas
+
+    static func quotas(_ request: PageRequest) throws -> PageResponse {
+        if let form = request.form { return try QuotaForms.change(form, userSession: request.userSession) }
+        let found: [QuotaInfo] = try request.userSession.perform { $0.listQuotas(completion: $1) }
+        var table = Table("Quotas", columns: [.text("Whose"), .text("Limit"), .number("Value"), .text("")])
+        let searchTerm = request.query["q"].lowercased()
+        table.emptyMessage = searchTerm.isEmpty ? "No client has a limit." : "No limit has “\(searchTerm)”."
+        let named = found.map { (quota: $0, text: QuotaInfo.text($0.names)) }
+        let limits = named.filter { searchTerm.isEmpty || $0.text.lowercased().contains(searchTerm) }.sorted {
+            $0.text < $1.text
+        }.flatMap {
+            item in
+            item.quota.values.sorted { $0.key < $1.key }.map {
+                (names: item.quota.names, text: item.text, key: $0.key, value: $0.value)
+            }
+        }
+        table.fill(limits, query: request.query) { limit in
+            [
+                "\(limit.text)", "\(QuotaForms.title(limit.key))", "\(QuotaForms.text(limit.value, key: limit.key))",
+                QuotaForms.deleteButton(limit.names, key: limit.key, userSession: request.userSession),
+            ]
+        }
+        let body: Html = """
+            \(FormField.search("Find a user, client or address", query: request.query))
+            \(table.html)
+            <h2>New limit</h2>\(QuotaForms.creationForm(request.userSession))
+            """
+        return page(.quotas, body: body)
+    }
+}

@@ -1,0 +1,115 @@
+// Forms that check a permission, create an ACL and delete an ACL.
+
+import Acl
+import AdminClient
+import Basics
+import ClientCore
+
+enum AclForms {
+    private static let types: [ResourceType] = [.topic, .group, .transactionalId, .cluster]
+
+    /// `describe configs` for DESCRIBE_CONFIGS.
+    static func displayName(_ name: some AccessName) -> String { name.name.lowercased().replacing("_", with: " ") }
+
+    private static func fields(_ query: Query, userLabel: String) -> Html {
+        let operations = AccessOperation.allCases.filter { operation in
+            types.contains { $0.operations.contains(operation) }
+        }
+        return """
+            \(FormField(title: userLabel, name: "user", value: query["user"], more: " required").html)
+            \(FormField.menu("Operation", name: "operation", options: operations.map { ($0.name, displayName($0)) }, selected: query["operation"]))
+            \(FormField.menu("With", name: "type", options: types.map { ($0.name, displayName($0)) }, selected: query["type"]))
+            \(FormField(title: "Name", name: "name", value: query["name"], placeholder: "orders").html)
+            """
+    }
+
+    static func permissionCheckForm(_ query: Query) -> Html {
+        "<form class=\"search\">\(fields(query, userLabel: "User"))<div class=\"actions\"><button>Ask</button></div></form>"
+    }
+
+    static func creationForm(_ userSession: UserSession) -> Html {
+        """
+        <form class="search" method="post">\(Layout.csrfField(userSession))
+        \(FormField.menu("Rule", name: "permission", options: [(Permission.allow.name, "may"), (Permission.deny.name, "must not")]))
+        \(fields(Query(), userLabel: "User, or * for everybody"))
+        <div class="actions"><button name="action" value="create">Add the rule</button></div>
+        </form>
+        <p class="hint">A name with * at its end stands for all that begin so.</p>
+        """
+    }
+
+    // MARK: Permission check
+
+    static func permissionCheckResult(_ request: PageRequest, rules: [AccessRule]) throws -> Html {
+        guard !request.query["user"].isEmpty else { return .none }
+        let requested = try rule(request.query, permission: .allow)
+        let policy: AccessPolicy = try request.userSession.perform { $0.accessPolicy(completion: $1) }
+        let decision = Authorizer(AccessRules(rules), policy: policy).decide(
+            requested.principal, from: nil, operation: requested.operation,
+            resource: Resource(requested.type, name: requested.name))
+        let name = requested.type == .cluster ? "" : " " + requested.name
+        let what = "\(requested.principal), \(displayName(requested.operation)) \(displayName(requested.type))\(name)"
+        return Layout.note(
+            decision.isAllowed ? .good : .bad,
+            content: "<strong>\(decision.isAllowed ? "Yes" : "No"):</strong> \(what). The reason: \(decision.reason)."
+        )
+    }
+
+    /// Parses an ACL from the form fields.
+    private static func rule(_ query: Query, permission: Permission) throws -> AccessRule {
+        let user = query["user"]
+        let principal = user.contains(":") ? Principal(user) : Principal(user: user)
+        guard let principal, !principal.name.isEmpty else { throw PageError("Name a user.") }
+        guard let type = ResourceType(query["type"]), let operation = AccessOperation(query["operation"]) else {
+            throw PageError.incompleteForm
+        }
+        guard operation == .all || type.operations.contains(operation) else {
+            let known = type.operations.map(displayName).joined(separator: ", ")
+            throw PageError(
+                "“\(displayName(operation))” is no operation with a \(displayName(type)): there are \(known).")
+        }
+        let name = query["name"]
+        guard type != .cluster else {
+            return AccessRule(
+                permission, principal: principal, operation: operation, type: .cluster, name: Resource.cluster.name)
+        }
+        guard !name.isEmpty else { throw PageError("Name the \(displayName(type)).") }
+        let isPrefix = name.count > 1 && name.hasSuffix("*")
+        return AccessRule(
+            permission, principal: principal, operation: operation, type: type,
+            name: isPrefix ? String(name.dropLast()) : name, pattern: isPrefix ? .prefixed : .literal)
+    }
+
+    // MARK: Changes
+
+    static func deleteButton(_ rule: AccessRule, userSession: UserSession) -> Html {
+        let fields = [
+            (name: "user", value: rule.principal.description), ("operation", rule.operation.name),
+            ("type", rule.type.name),
+            ("name", rule.name),
+            ("pattern", rule.pattern.name), ("permission", rule.permission.name), ("host", rule.host),
+        ]
+        return ActionButton(title: "Delete", action: "delete", fields: fields, ariaLabel: "Delete: \(rule)").html(
+            for: userSession)
+    }
+
+    static func change(_ form: Query, userSession: UserSession) throws -> PageResponse {
+        guard let permission = Permission(form["permission"]) else { throw PageError.incompleteForm }
+        if form["action"] == "create" {
+            let wanted = try rule(form, permission: permission)
+            try userSession.perform { $0.createAcls([wanted], completion: $1) }
+            return .redirect("access")
+        }
+        guard let type = ResourceType(form["type"]), let operation = AccessOperation(form["operation"]),
+            let pattern = PatternType(form["pattern"]),
+            let principal = Principal(form.untrimmed("user"))
+        else { throw PageError.incompleteForm }
+        let filter = AccessFilter(
+            type: type, name: form.untrimmed("name"), pattern: .exactly(pattern), principal: principal,
+            host: form.untrimmed("host"),
+            operation: operation,
+            permission: permission)
+        let _: [AccessRule] = try userSession.perform { $0.deleteAcls([filter], completion: $1) }
+        return .redirect("access")
+    }
+}

@@ -1,0 +1,83 @@
+// The console page listing recent cluster changes from the metadata log.
+
+import AdminClient
+import Basics
+import ClientCore
+
+enum EventPages {
+    private static let titles = [
+        "controller-elected": "leads the cluster", "broker-registered": "has started",
+        "broker-fenced": "is down: the controller gets no heartbeats from it",
+        "broker-unfenced": "serves clients", "broker-stopping": "is in a controlled shutdown",
+        "broker-removed": "was removed",
+        "topic-created": "created", "topic-deleted": "deleted", "leader-elected": "a new leader",
+        "leader-lost": "no leader",
+        "replicas-changed": "other replicas", "in-sync-changed": "in-sync replicas", "rule-created": "an access rule",
+        "rule-deleted": "deleted", "password-set": "a new password", "password-removed": "no password any more",
+        "quota-changed": "a limit", "feature-changed": "a new level",
+    ]
+    private static let tones: [String: Layout.Tone] = [
+        "leader-lost": .bad, "broker-fenced": .bad, "in-sync-changed": .warning,
+    ]
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let searchTerm = request.query["q"].lowercased()
+        let found = try events(request.userSession).filter { event in
+            searchTerm.isEmpty || "\(subject(event)) \(text(event))".lowercased().contains(searchTerm)
+        }
+        var table = table()
+        table.emptyMessage = searchTerm.isEmpty ? "Nothing has changed lately." : "No change has “\(searchTerm)”."
+        table.fill(found, query: request.query, row: row)
+        let body: Html = """
+            \(Layout.breadcrumbs(("Overview", "./")))
+            <h1>What has changed</h1>
+            \(FormField.search("Find a change", query: request.query))
+            \(table.html)
+            """
+        return .page(Page(title: "What has changed", section: .overview, body: body, isLive: true))
+    }
+
+    static func events(_ userSession: UserSession) throws -> [ClusterEventInfo] {
+        try userSession.perform { $0.recentEvents(completion: $1) }
+    }
+
+    /// A table of the latest events, for embedding in another page.
+    static func newest(_ events: some Sequence<ClusterEventInfo>) -> Html {
+        var table = table()
+        table.rows = events.map(row)
+        return table.html
+    }
+
+    private static func table() -> Table {
+        Table("Changes, newest first", columns: [.text("Time (UTC)"), .text("What"), .text("Change")])
+    }
+
+    private static func row(_ event: ClusterEventInfo) -> [Html] {
+        let change: Html = tones[event.kind].map { Layout.badge($0, text: text(event)) } ?? "\(text(event))"
+        return [DisplayFormat.time(event.time, withZone: false), "\(subject(event))", change]
+    }
+
+    private static func isSetting(_ event: ClusterEventInfo) -> Bool { event.kind.hasPrefix("setting-") }
+
+    /// The resource that changed. For a setting change, this is the resource that owns the setting.
+    private static func subject(_ event: ClusterEventInfo) -> String {
+        isSetting(event) ? event.detail : subjects(event)
+    }
+
+    private static func subjects(_ event: ClusterEventInfo) -> String {
+        let more = event.count - event.subjects.split(separator: ",").count
+        return more > 0 ? "\(event.subjects) and \(DisplayFormat.count(more)) more" : event.subjects
+    }
+
+    private static func text(_ event: ClusterEventInfo) -> String {
+        let isSet = event.kind == "setting-changed"
+        if isSetting(event) {
+            if event.subjects == Admin.pauseKey { return isSet ? "paused" : "resumed" }
+            guard isSet else { return "\(subjects(event)): back to the default" }
+            guard !event.value.isEmpty else { return "\(subjects(event)): a new value" }
+            let reading = SettingsEditor.humanReadable(event.value, of: event.subjects).map { " (\($0))" } ?? ""
+            return "\(subjects(event)) = \(event.value)\(reading)"
+        }
+        return (titles[event.kind] ?? event.kind) + (event.detail.isEmpty ? "" : ": \(event.detail)")
+    }
+}

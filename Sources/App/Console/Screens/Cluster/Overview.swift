@@ -1,0 +1,153 @@
+// The console's home page: problems, charts and lagging groups. Its request count is independent of the number of
+// topics.
+
+import AdminClient
+import Basics
+import ClientCore
+import Environment
+
+enum Overview {
+    private static let maxProblems = 20
+    private static let maxGroups = 5
+    private static let maxEvents = 5
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let cluster: ClusterDescription = try request.userSession.perform { $0.describeCluster(completion: $1) }
+        let condition = try ClusterCondition(request.userSession)
+        let reports = BrokerReports(condition)
+        let groups: [ListedGroup] = (try? request.userSession.perform { $0.listGroups(completion: $1) }) ?? []
+        let shares = ShareBacklogs(groups, userSession: request.userSession)
+        let body: Html = """
+            <div class="title"><h1>Overview</h1></div>
+            \(health(condition, reports: reports, shares: shares))
+            \(statistics(reports, cluster: cluster))
+            \(queues(reports))
+            \(laggingGroups(reports, shares: shares))
+            \(reports.hasMetrics ? charts(request) : .none)
+            \(reports.hasMetrics ? changes(request.userSession) : .none)
+            """
+        return .page(Page(title: "Overview", section: .overview, body: body, isLive: true))
+    }
+
+    /// The cluster statistics that the user may view.
+    private static func statistics(_ reports: BrokerReports, cluster: ClusterDescription) -> Html {
+        let measured: [(name: String, value: Html)] = [
+            ("Partitions", "\(DisplayFormat.count(Int(reports.sum("martlet_partitions_led"))))"),
+            ("Connections", "\(DisplayFormat.count(Int(reports.sum("martlet_connections"))))"),
+            ("Size", "\(DisplayFormat.bytes(Int(reports.sum("martlet_log_bytes"))))"),
+        ]
+        return Layout.definitionList(
+            [("Brokers", "\(reports.nodes.count)")] + (reports.hasMetrics ? measured : [])
+                + [("Cluster", "<span class=\"data\">\(cluster.clusterId)</span>")])
+    }
+
+    /// Uses metrics, because a management API request would start the AMQP engine on a node with no queues.
+    private static func queues(_ reports: BrokerReports) -> Html {
+        let readyMetric = "martlet_amqp_queue_ready_messages"
+        guard reports.metrics.contains(where: { $0.name == readyMetric }) else { return .none }
+        let ready = Int(reports.sum(readyMetric))
+        let unacked = Int(reports.sum("martlet_amqp_queue_unacked_messages"))
+        return
+            "<p>In the <a href=\"queues\">queues</a>: \(DisplayFormat.count(ready, one: "message")) ready, \(DisplayFormat.count(unacked)) unacked.</p>"
+    }
+
+    private static func health(_ condition: ClusterCondition, reports: BrokerReports, shares: ShareBacklogs) -> Html {
+        // Groups have notes of their own, with links.
+        let elsewhere = [ClusterProblem.groupStall, ClusterProblem.unwrittenDeadLetters, ClusterProblem.hidden]
+        let problems = condition.problems.filter { !elsewhere.contains($0.kind) }
+        let groups = stallNotes(reports) + deadLetterFailureNotes(shares) + deadLetterNotes(shares)
+        guard !problems.isEmpty else {
+            let brokers = "Every partition has its leader and its replicas."
+            return Layout.note(
+                .good,
+                content: "<strong>\(groups.isEmpty ? "All is well" : "The brokers are well").</strong> \(brokers)")
+                + groups.joined()
+        }
+        return problems.prefix(maxProblems).map {
+            Layout.note($0.severity >= .offline ? .bad : .warning, content: "\($0.sentences)")
+        }
+        .joined()
+            + (problems.count > maxProblems ? "<p>… and \(problems.count - maxProblems) more.</p>" : .none)
+            + groups.joined()
+    }
+
+    private static func stallNotes(_ reports: BrokerReports) -> [Html] {
+        let found = reports.groupLags.filter { $0.value.stallSeconds >= BrokerReports.stallNoticeSeconds }
+        return found.sorted { ($1.value.stallSeconds, $0.key) < ($0.value.stallSeconds, $1.key) }.prefix(maxGroups).map
+        { name, lag in
+            Layout.note(
+                lag.stallSeconds >= BrokerReports.stallAlertSeconds ? .bad : .note,
+                content: """
+                    <strong>\(GroupList.link(name, isShare: false)) does not get further:</strong> in a partition of \(lag.stalledTopic) it
+                    has committed nothing for \(TimeExpression.text(Duration.seconds(lag.stallSeconds))), and \(DisplayFormat.waiting(lag.records)).
+                    """)
+        }
+    }
+
+    /// Warnings for share groups whose records are blocked by failing dead-letter writes.
+    private static func deadLetterFailureNotes(_ shares: ShareBacklogs) -> [Html] {
+        shares.groups.filter { $0.value.problem != nil }.sorted { $0.key < $1.key }.prefix(maxGroups).map {
+            name, backlog in
+            Layout.note(
+                .bad,
+                content:
+                    "<strong>Dead letters of \(GroupList.link(name, isShare: true)) wait:</strong> \(backlog.problem ?? "")"
+            )
+        }
+    }
+
+    private static func deadLetterNotes(_ shares: ShareBacklogs) -> [Html] {
+        shares.deadLetters.prefix(maxGroups).map { topic in
+            Layout.note(
+                .warning,
+                content: """
+                    <strong>\(DisplayFormat.count(topic.pendingCount, one: "dead letter"))</strong> in
+                    <a href="dead-letters?name=\(query: topic.name)">\(topic.name)</a>: records that a share group has given up.
+                    """)
+        }
+    }
+
+    private static func charts(_ request: PageRequest) -> Html {
+        let points = request.activity.all
+        let size = points.last?.diskSize.map { " of \(DisplayFormat.bytes(Int($0)))" } ?? ""
+        let rate = { (value: Double) in "\(DisplayFormat.bytes(Int(value)))/s" }
+        return """
+            <h2>This broker</h2>
+            <div class="charts">
+            \(Chart.figure("Records in", points: ActivityHistory.rates(points, of: \.records), text: DisplayFormat.rate))
+            \(Chart.figure("Bytes in", points: ActivityHistory.rates(points, of: \.receivedBytes), text: rate))
+            \(Chart.figure("Bytes out", points: ActivityHistory.rates(points, of: \.sentBytes), text: rate))
+            \(Chart.figure("Lag of its groups", points: ActivityHistory.values(points, of: \.lag)) { DisplayFormat.short($0) })
+            \(Chart.figure("Disk use", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
+            </div>
+            """
+    }
+
+    private static func changes(_ userSession: UserSession) -> Html {
+        guard let events = try? EventPages.events(userSession), !events.isEmpty else { return .none }
+        return """
+            <h2>What has changed</h2>
+            \(EventPages.newest(events.prefix(maxEvents)))
+            <p><a href="events">All changes</a></p>
+            """
+    }
+
+    private static func laggingGroups(_ reports: BrokerReports, shares: ShareBacklogs) -> Html {
+        guard reports.hasMetrics || !shares.groups.isEmpty else { return .none }
+        var lags = reports.groupLags
+        for (name, backlog) in shares.groups { lags[name] = backlog.lag }
+        let behind = lags.filter { $0.value.records > 0 }.sorted {
+            ($1.value.records, $0.key) < ($0.value.records, $1.key)
+        }
+        var table = Table(
+            "Groups with unread records", columns: [.text("Group"), .number("Lag"), .number("Oldest unread")])
+        table.emptyMessage = "All groups have read everything."
+        table.rows = behind.prefix(maxGroups).map { name, lag in
+            [
+                GroupList.link(name, isShare: shares.groups[name] != nil), lag.html,
+                lag.seconds > 0 ? "\(TimeExpression.text(Duration.seconds(lag.seconds)))" : "–",
+            ]
+        }
+        return "<h2>Groups with unread records</h2>\(table.html)"
+    }
+}

@@ -1,0 +1,65 @@
+// Forms that set and delete client quotas.
+
+import AdminClient
+import Basics
+import ClientCore
+import Security
+
+enum QuotaForms {
+    /// Display names for Kafka's quota keys.
+    private static let titles: [(value: String, title: String)] = [
+        ("producer_byte_rate", "Bytes written per s"), ("consumer_byte_rate", "Bytes read per s"),
+        ("request_percentage", "Part of a thread's time in %"),
+        ("controller_mutation_rate", "Partitions created or deleted in a second"),
+        ("connection_creation_rate", "Connections in a second"),
+    ]
+    private static let kinds: [(value: String, title: String)] = [
+        ("user", "user"), ("client-id", "client id"), ("ip", "address"),
+    ]
+
+    static func title(_ key: String) -> String { titles.first { $0.value == key }?.title ?? key }
+
+    static func text(_ value: Double, key: String) -> String {
+        key.hasSuffix("byte_rate") ? "\(DisplayFormat.bytes(Int(min(value, 1e18))))" : DisplayFormat.short(value)
+    }
+
+    static func creationForm(_ userSession: UserSession) -> Html {
+        """
+        <form class="search" method="post">\(Layout.csrfField(userSession))
+        \(FormField.menu("Whose", name: "kind", options: kinds))
+        \(FormField(title: "Name", name: "name", placeholder: "empty: all others").html)
+        \(FormField.menu("Limit", name: "key", options: titles))
+        \(FormField(title: "Value", name: "value", more: " required inputmode=\"decimal\"").html)
+        <div class="actions"><button name="action" value="set">Set the limit</button></div>
+        </form>
+        """
+    }
+
+    static func deleteButton(_ names: [String: String?], key: String, userSession: UserSession) -> Html {
+        let entity = names.sorted { $0.key < $1.key }.flatMap { type, name in
+            [(name: "entity", value: type), (name: "entity-name", value: name.map { "=\($0)" } ?? "")]
+        }
+        let meaning = "Delete the limit of \(QuotaInfo.text(names))"
+        return ActionButton(title: "Delete", action: "delete", fields: entity + [("key", key)], ariaLabel: meaning)
+            .html(for: userSession)
+    }
+
+    static func change(_ form: Query, userSession: UserSession) throws -> PageResponse {
+        var (names, value): ([String: String?], Double?) = ([:], nil)
+        if form["action"] == "set" {
+            names[form["kind"]] = .some(form["name"].isEmpty ? nil : form["name"])
+            guard let number = Double(form["value"]), number > 0, number.isFinite else {
+                throw PageError("A limit is a number above 0. Nothing was changed.")
+            }
+            value = number
+        } else {
+            for (type, name) in zip(form.all("entity"), form.all("entity-name")) {
+                names[type] = .some(name.isEmpty ? nil : String(name.dropFirst()))
+            }
+        }
+        let entity = names
+        let limits = [form["key"]: value]
+        try userSession.perform { $0.alterQuotas(of: entity, values: limits, completion: $1) }
+        return .redirect("quotas")
+    }
+}

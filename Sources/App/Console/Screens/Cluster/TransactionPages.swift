@@ -1,0 +1,92 @@
+// Console pages for transactions: which are open, for how long, and on which partitions they block read_committed
+// consumers.
+
+import AdminClient
+import Basics
+import ClientCore
+import Reactor
+
+enum TransactionPages {
+    static func list(_ request: PageRequest) throws -> PageResponse {
+        let all: [ListedTransactionalId] = try request.userSession.perform { $0.listTransactions(completion: $1) }
+        let searchTerm = request.query["q"].lowercased()
+        let found = all.filter { searchTerm.isEmpty || $0.transactionalId.lowercased().contains(searchTerm) }
+        var table = Table(
+            "Transactional ids",
+            columns: [
+                .text("Transactional id"), .text("Last transaction"), .number("Producer"), .number("Coordinator"),
+            ])
+        table.emptyMessage = "No producer uses transactions."
+        table.fill(found.filter { isOpen($0.state) } + found.filter { !isOpen($0.state) }, query: request.query) {
+            item in
+            [
+                "<a href=\"transaction?id=\(query: item.transactionalId)\">\(item.transactionalId)</a>",
+                Layout.badge(isOpen(item.state) ? .warning : .note, text: title(of: item.state)), "\(item.producerId)",
+                "\(item.coordinator.rawValue)",
+            ]
+        }
+        let count =
+            "\(DisplayFormat.count(found.count, one: "transactional id")), \(found.count { isOpen($0.state) }) with an open transaction"
+        let body: Html = """
+            <h1>Transactions</h1>
+            \(FormField.search("Find a transactional id", query: request.query))
+            <p class="count" role="status">\(count)</p>
+            \(table.html)
+            """
+        return .page(Page(title: "Transactions", section: .transactions, body: body, isLive: true))
+    }
+
+    /// The display name of a transaction state.
+    private static func title(of state: String) -> String {
+        switch state {
+        case "Empty": "none yet"
+        case "Ongoing": "open"
+        case "PrepareCommit": "is being committed"
+        case "PrepareAbort", "PrepareEpochFence": "is being aborted"
+        case "CompleteCommit": "committed"
+        case "CompleteAbort": "aborted"
+        default: state.lowercased()
+        }
+    }
+
+    private static func isOpen(_ state: String) -> Bool {
+        !["Empty", "CompleteCommit", "CompleteAbort", "Dead"].contains(state)
+    }
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let id = request.query["id"]
+        guard !id.isEmpty else { throw PageError("The address of this page lacks a transactional id.", status: 404) }
+        let coordinator = request.userSession.coordinator(of: id, kind: .transactions)
+        defer { coordinator.close() }
+        if request.form != nil {
+            try request.userSession.perform { $0.fenceProducer(coordinator.value, completion: $1) }
+            return .redirect("transaction?id=\(Query.encoded(id))")
+        }
+        let found: DescribedTransaction = try request.userSession.perform {
+            $0.describeTransaction(coordinator.value, completion: $1)
+        }
+        let start = isOpen(found.state) ? found.start : nil
+        let age = start.map { Duration.milliseconds(max(0, SystemClock().wallClock.milliseconds - $0.milliseconds)) }
+        var table = Table("Partitions of the transaction", columns: [.text("Topic"), .number("Partition")])
+        table.emptyMessage = "No transaction is open."
+        table.fill(found.partitions, query: request.query) {
+            ["<a href=\"topic?name=\(query: $0.topic)\">\($0.topic)</a>", "\($0.partition)"]
+        }
+        let abort: Html = """
+            \(ActionButton(title: "Abort the transaction", style: "danger").html(for: request.userSession))
+            <p class="hint">Its records never count, and its producer gets an error.</p>
+            """
+        let body: Html = """
+            \(Layout.breadcrumbs(("Transactions", "transactions")))
+            <div class="title"><h1>\(id)</h1></div>
+            \(Layout.definitionList([
+                ("State", "\(title(of: found.state))"), ("Open for", "\(age.map { TimeExpression.text($0) } ?? "–")"),
+                ("Longest time", "\(TimeExpression.text(found.timeout))"),
+                ("Producer", "\(found.producerId), epoch \(found.epoch)"),
+            ]))
+            \(table.html)
+            \(start == nil ? .none : abort)
+            """
+        return .page(Page(title: "Transaction \(id)", section: .transactions, body: body))
+    }
+}

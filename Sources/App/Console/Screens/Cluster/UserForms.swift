@@ -1,0 +1,54 @@
+// Forms that create, update and delete SCRAM users.
+
+import AdminClient
+import Basics
+import ClientCore
+import Security
+
+enum UserForms {
+    static func mechanism(_ user: UserInfo) -> String {
+        ScramMechanism(rawValue: user.mechanism)?.name ?? "\(user.mechanism)"
+    }
+
+    static func creationForm(_ userSession: UserSession) -> Html {
+        """
+        <form class="bar" method="post">\(Layout.csrfField(userSession))
+        <div class="grow">\(FormField(title: "Name", name: "user", more: " required").html)</div>
+        <label class="grow">Password
+        <input name="password" type="password" autocomplete="new-password" placeholder="leave empty to make one"></label>
+        <button name="action" value="set">Save</button>
+        </form>
+        """
+    }
+
+    static func deleteButton(_ name: String, userSession: UserSession) -> Html {
+        ActionButton(title: "Delete", action: "delete", fields: [("user", name)], ariaLabel: "Delete \(name)").html(
+            for: userSession)
+    }
+
+    /// Makes a change, and returns a note about it for the page.
+    static func change(_ form: Query, userSession: UserSession) throws -> Html {
+        let name = form["user"]
+        guard !name.isEmpty else { throw PageError("Name a user. Nothing was changed.") }
+        if form["action"] == "delete" {
+            let known: [UserInfo] = try userSession.perform { $0.listUsers(completion: $1) }
+            let removed = known.filter { $0.name == name }.map(\.mechanism)
+            try userSession.perform { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
+            return Layout.note(.good, content: "\(name) cannot log in any more. Open connections stay.")
+        }
+        let given = form.untrimmed("password")
+        let password = given.isEmpty ? Secret.make() : given
+        let passwords = try ScramMechanism.allCases.map { mechanism in
+            let salt = secureRandomBytes(ScramCredential.saltSize)
+            return NewPassword(
+                mechanism: mechanism.rawValue, salt: salt,
+                saltedPassword: try mechanism.salted(
+                    password, salt: salt, iterations: ScramCredential.defaultIterations),
+                iterations: Int32(clamping: ScramCredential.defaultIterations))
+        }
+        try userSession.perform { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
+        guard given.isEmpty else { return Layout.note(.good, content: "\(name) can log in with the new password.") }
+        return Layout.note(
+            .good, content: "\(name) can log in with the password <code>\(password)</code>. It is shown only now.")
+    }
+}

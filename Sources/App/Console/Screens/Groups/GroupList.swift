@@ -1,0 +1,86 @@
+// The group list page. Consumer lag comes from broker metrics, so one request per broker is enough.
+
+import AdminClient
+import Basics
+import ClientCore
+import Environment
+
+enum GroupList {
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let query = request.query
+        let listed: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
+        let all = listed.filter { !$0.isRedriveGroup }
+        let reports = try BrokerReports(request.userSession)
+        let shares = ShareBacklogs(all, userSession: request.userSession)
+        var lags = reports.groupLags
+        for (name, backlog) in shares.groups { lags[name] = backlog.lag }
+        let searchTerm = query["q"].lowercased()
+        var found = all.filter { searchTerm.isEmpty || $0.id.lowercased().contains(searchTerm) }
+        let isByLag = query["sort"] != "name" && !lags.isEmpty
+        if isByLag { found.sort { (lags[$1.id]?.records ?? 0, $0.id) < (lags[$0.id]?.records ?? 0, $1.id) } }
+        let plain = query.with(("page", ""))
+        var table = Table(
+            "Groups",
+            columns: [
+                Table.Column(title: "Group", sortedBy: plain.with(("sort", "name")), order: isByLag ? nil : .ascending),
+                .text("State"), .text("Kind"),
+                Table.Column(
+                    title: "Lag", isNumber: true, sortedBy: plain.with(("sort", "")), order: isByLag ? .descending : nil
+                ),
+                .number("Oldest unread"), .number("Dead letters"),
+            ])
+        table.fill(found, query: query) {
+            row($0, lag: lags[$0.id], deadLetters: shares.groups[$0.id]?.deadLetters)
+        }
+        table.emptyMessage =
+            searchTerm.isEmpty
+            ? "There are no groups. One comes into being with its first consumer."
+            : "No group has “\(searchTerm)” in its name."
+        let body: Html = """
+            <div class="title"><h1>Groups</h1></div>
+            \(FormField.search("Find a group", query: query))
+            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "group"))</p>
+            \(table.html)
+            """
+        return .page(Page(title: "Groups", section: .groups, body: body, isLive: true))
+    }
+
+    private static func row(_ group: ListedGroup, lag: BrokerReports.Lag?, deadLetters: DeadLetterTopic?) -> [Html] {
+        let isIdle = group.state == "Empty" || group.state == "Dead"
+        let tone: Layout.Tone =
+            isIdle ? lag?.records ?? 0 > 0 ? .warning : .note : group.state == "Stable" ? .good : .warning
+        let stallSeconds = lag?.stallSeconds ?? 0
+        let state =
+            stallSeconds >= BrokerReports.stallAlertSeconds
+            ? Layout.badge(.bad, text: "stands still for \(TimeExpression.text(Duration.seconds(stallSeconds)))")
+            : Layout.badge(tone, text: state(group.state))
+        return [
+            GroupList.link(group.id, isShare: group.type == "share"), state,
+            "\(kind(group.type))", lag?.html ?? "–",
+            lag.map {
+                $0.records == 0 || $0.seconds == 0 ? "–" : "\(TimeExpression.text(Duration.seconds($0.seconds)))"
+            } ?? "–",
+            deadLetters.map { $0.pendingCount > 0 ? $0.link : "0" } ?? "–",
+        ]
+    }
+
+    static func link(_ name: String, isShare: Bool) -> Html {
+        "<a href=\"\(isShare ? "share-group" : "group")?name=\(query: name)\">\(name)</a>"
+    }
+
+    // MARK: Display names
+
+    static func kind(_ type: String) -> String {
+        type == "share" || type == "streams" ? "\(type) group" : "consumer group"
+    }
+
+    static func state(_ state: String) -> String {
+        switch state {
+        case "Empty": "no members"
+        case "Stable": "has members"
+        case "NotReady": "not ready"
+        case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling": "in a rebalance"
+        default: state.lowercased()
+        }
+    }
+}

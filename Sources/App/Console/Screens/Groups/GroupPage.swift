@@ -1,0 +1,167 @@
+// The group detail page: lag diagnosis, partitions, members and event history.
+
+import AdminClient
+import Basics
+import ClientCore
+import Reactor
+
+enum GroupPage {
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let name = request.query["name"]
+        if let form = request.form { return try change(name, action: form["action"], request: request) }
+        let report = try ConsoleGroupHandle.open(name, userSession: request.userSession) { try $0.lag() }
+        let diagnosis = GroupDiagnosis(report, now: SystemClock().wallClock)
+        let body: Html = """
+            \(Layout.breadcrumbs(("Groups", "groups")))
+            <div class="title"><h1>\(name)</h1>
+            <div class="actions">\(buttons(report, request: request))</div></div>
+            \(changes(request.query, report: report, userSession: request.userSession))
+            \(Layout.note(diagnosis.tone, content: diagnosis.text))\(noCommitNote(report))
+            \(Layout.definitionList([
+                ("Lag", "\(DisplayFormat.count(report.lag, one: "record"))"),
+                ("Oldest unread", age(report.lag, age: report.age)),
+                ("Last progress", "\(report.progress.map { "\(TimeExpression.text($0)) ago" } ?? "–")"),
+                ("Members", "\(report.group.members.count)"), ("State", "\(GroupList.state(report.group.state))"),
+                ("Kind", "\(GroupList.kind(report.group.type))"),
+            ]))
+            \(chart(request.activity.lag(of: name), report: report))
+            <h2>Partitions</h2>\(partitions(report, query: request.query).html)
+            <h2>Members</h2>\(members(report, query: request.query).html)
+            \(StreamsTables.sections(report.group, query: request.query))<h2>What has happened</h2>\(events(report).html)
+            \(Layout.commands(["martlet", "offsets", "-g", name], ["martlet", "group", "explain", name]))
+            """
+        return .page(Page(title: "Group \(name)", section: .groups, body: body, isLive: true))
+    }
+
+    /// Says why a group without offsets has a lag.
+    private static func noCommitNote(_ report: GroupLagReport) -> Html {
+        let partitions = report.unstarted
+        guard !partitions.isEmpty else { return .none }
+        return """
+            <p class="hint">The group has committed nothing in \(DisplayFormat.count(partitions.count, one: "partition")) yet, so that all
+            \(DisplayFormat.count(partitions.reduce(0) { $0 + $1.lag }, one: "record")) there count. With auto.offset.reset=latest it leaves them
+            out.</p>
+            """
+    }
+
+    private static func age(_ lag: Int64, age: Duration?) -> Html {
+        lag > 0 ? age.map { "\(TimeExpression.text($0))" } ?? "–" : "–"
+    }
+
+    /// Empty if another broker coordinates the group.
+    private static func chart(_ lags: [ChartPoint], report: GroupLagReport) -> Html {
+        guard lags.count > 1 else { return .none }
+        let now = ChartPoint(time: SystemClock().wallClock, value: Double(report.lag))
+        return "<div class=\"charts\">\(Chart.figure("Lag", points: lags + [now]) { DisplayFormat.short($0) })</div>"
+    }
+
+    /// The result of the previous action, or a confirmation prompt.
+    private static func changes(_ query: Query, report: GroupLagReport, userSession: UserSession) -> Html {
+        if query.has("pause"), !report.isPaused {
+            return """
+                <section class="box warning">
+                <p><strong>Pause the consumers?</strong> They read nothing until somebody resumes the group.</p>
+                <div class="actions">\(ActionButton(title: "Pause them", action: "pause", style: "").html(for: userSession))
+                <a class="button quiet" href="group?name=\(query: report.group.id)">Cancel</a></div>
+                </section>
+                """
+        }
+        guard let count = query.number("moved") else { return .none }
+        let removed = (report.history?.events ?? []).filter { $0.reason == GroupFence.removalReason }
+            .suffix(query.number("removed") ?? 0).map(\.member)
+        let note: Html =
+            removed.isEmpty
+            ? .none
+            : """
+             <span class="data">\(removed.joined(separator: ", "))</span> did not give its partitions back and was removed, since all
+            others would have waited for it. It may hang: restart it.
+            """
+        let passed = query.number("passed") ?? 0
+        let rest: Html =
+            passed == 0
+            ? .none
+            : " In \(DisplayFormat.count(passed, one: "partition")) the group had read further meanwhile, and goes on from there."
+        return Layout.note(
+            removed.isEmpty ? .good : .warning,
+            content: "<strong>\(DisplayFormat.count(count, one: "offset")) moved.</strong>\(rest)\(note)")
+    }
+
+    private static func buttons(_ report: GroupLagReport, request: PageRequest) -> Html {
+        let move: Html = "<a class=\"button\" href=\"group-offsets?name=\(query: report.group.id)\">Move offsets</a>"
+        if report.isPaused {
+            return "\(move)\(ActionButton(title: "Resume", action: "resume").html(for: request.userSession))"
+        }
+        guard !report.group.members.isEmpty else { return move }
+        let pause: Html = "group?name=\(query: report.group.id)&amp;pause=1"
+        return "\(move)<a class=\"button quiet\" href=\"\(pause)\">Pause the consumers</a>"
+    }
+
+    private static func change(_ name: String, action: String, request: PageRequest) throws -> PageResponse {
+        switch action {
+        case "pause": try request.userSession.perform { $0.setPause(of: name, end: "-1", completion: $1) }
+        case "resume": try request.userSession.perform { $0.setPause(of: name, end: nil, completion: $1) }
+        default: throw PageError.incompleteForm
+        }
+        return .redirect("group?name=\(Query.encoded(name))")
+    }
+
+    private static func partitions(_ report: GroupLagReport, query: Query) -> Table {
+        var table = Table(
+            "Partitions",
+            columns: [
+                .text("Partition"), .number("Lag"), .number("Oldest unread"), .number("Committed"), .number("End"),
+                .number("Reads"), .text("Reader"),
+            ])
+        table.emptyMessage = "The group has no partitions."
+        table.fill(
+            report.partitions.sorted { ($1.lag, $0.partition) < ($0.lag, $1.partition) }, query: query, size: 100
+        ) { row in
+            [
+                "<a href=\"topic?name=\(query: row.partition.topic)\">\(row.partition.topic)</a> \(row.partition.partition)",
+                "\(DisplayFormat.count(row.lag))", age(row.lag, age: row.age),
+                "\(row.position.committed.map { DisplayFormat.count($0.rawValue) } ?? "none yet")",
+                "\(DisplayFormat.count(row.position.end.rawValue))",
+                "\(row.readRate.map { DisplayFormat.rate($0) } ?? "–")",
+                row.reader.map { "\($0.clientId) <span class=\"off\">\($0.address)</span>" }
+                    ?? "<span class=\"off\">nobody</span>",
+            ]
+        }
+        return table
+    }
+
+    private static func members(_ report: GroupLagReport, query: Query) -> Table {
+        var table = Table(
+            "Members",
+            columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("Last heartbeat"), .text("Id")])
+        table.emptyMessage = "The group has no members."
+        table.fill(report.group.members, query: query, page: "members") { member in
+            let known = report.history?.members[member.id]
+            let heartbeatAge: Html = known?.timeSinceHeartbeat.map { "\(TimeExpression.text($0)) ago" } ?? "–"
+            return [
+                "\(member.clientId)", "\(member.address)", "\(member.assigned.count)",
+                known?.isStale == true ? "\(heartbeatAge) \(Layout.badge(.warning, text: "silent"))" : heartbeatAge,
+                "<span class=\"data\">\(member.instanceId ?? member.id)</span>",
+            ]
+        }
+        return table
+    }
+
+    private static func events(_ report: GroupLagReport) -> Table {
+        var table = Table(
+            "Events, newest first", columns: [.text("Time (UTC)"), .text("Event"), .text("Reason"), .text("Member")])
+        table.emptyMessage = "The coordinator remembers nothing of this group since its start."
+        for run in (report.history?.runs ?? []).reversed() {
+            table.rows += run.events.reversed().map { event in
+                [
+                    DisplayFormat.time(event.time, withZone: false), "\(event.kind.replacing("-", with: " "))",
+                    "\(event.reason)",
+                    event.member.isEmpty ? "–" : "<span class=\"data\">\(event.member)</span>",
+                ]
+            }
+            if let text = run.text {
+                table.rows.append([DisplayFormat.time(run.since, withZone: false), "repeated", "\(text)", "–"])
+            }
+        }
+        return table
+    }
+}

@@ -1,0 +1,343 @@
+// Resets a group's committed offsets in three steps: choose a target, preview, and apply exactly the previewed offsets.
+// A forward move is skipped if the group has since passed its target, so that it cannot rewind the group.
+
+import AdminClient
+import Basics
+import ClientCore
+import Environment
+import KafkaProtocol
+import Reactor
+
+enum OffsetResetPage {
+    private static let maxPartitions = 2000
+    /// The maximum number of topic checkboxes. Other topics can be entered by name.
+    private static let maxCheckboxes = 100
+
+    private struct Move {
+        var partition: TopicPartition
+        var position: ReadingPosition
+        var to: Offset
+
+        var from: Offset? { position.committed }
+        var change: (skipped: Int64, repeated: Int64) { position.change(to: to) }
+    }
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let name = request.query["name"]
+        return try ConsoleGroupHandle.open(name, userSession: request.userSession) { group in
+            var content: Html
+            if let form = request.form {
+                do {
+                    return try apply(form, group: group)
+                } catch {
+                    let text = (error as? PageError)?.text ?? "\(error)"
+                    content = """
+                        \(Layout.note(.bad, content: "\(text)"))
+                        <p><a class="button" href="group?name=\(query: name)">Back to the group</a></p>
+                        """
+                }
+            } else {
+                let committed = try group.committed()
+                content = form(request.query, topics: topics(committed, group: group))
+                if request.query.has("preview") || isChosen(request.query) {
+                    do {
+                        content = try preview(request, committed: committed, group: group)
+                    } catch let problem as PageError {
+                        content = "\(Layout.note(.bad, content: "\(problem.text)"))\(content)"
+                    }
+                }
+            }
+            let body: Html = """
+                \(Layout.breadcrumbs(("Groups", "groups"), (name, "group?name=\(Query.encoded(name))")))
+                <h1>Move offsets</h1>
+                \(content)
+                """
+            return .page(Page(title: "Move offsets of \(name)", section: .groups, body: body))
+        }
+    }
+
+    // MARK: Target selection
+
+    /// The topics that the group reads, though it may have committed nothing yet.
+    private static func topics(_ committed: [CommittedOffset], group: ConsoleGroupHandle) -> [String] {
+        let topics = Set(committed.map(\.partition.topic))
+        return topics.union(describe(group)?.topics(withOffsets: topics, history: try? group.history()) ?? []).sorted()
+    }
+
+    private static func describe(_ group: ConsoleGroupHandle) -> DescribedGroup? {
+        try? group.userSession.perform { $0.describeGroup(group.coordinator.value, completion: $1) }
+    }
+
+    private static func form(_ query: Query, topics: [String]) -> Html {
+        let chosen = topics.count == 1 ? topics : query.all("topic")
+        let wanted = resetMode(query)
+        func choice(_ kind: String, _ name: String, _ value: String, _ text: Html, isChosen: Bool) -> Html {
+            let mark: Html = isChosen ? " checked" : .none
+            return
+                "<label class=\"choice\"><input type=\"\(kind)\" name=\"\(name)\" value=\"\(value)\"\(mark)> \(text)</label>"
+        }
+        func target(_ value: String, _ text: Html) -> Html {
+            choice("radio", "to", value, text, isChosen: wanted == value)
+        }
+        func field(_ name: String, _ title: String, _ placeholder: String) -> Html {
+            "<input name=\"\(name)\" value=\"\(query[name])\" aria-label=\"\(title)\" placeholder=\"\(placeholder)\">"
+        }
+        // Put selected topics first so that truncation does not drop them.
+        let shown = (topics.filter(chosen.contains) + topics.filter { !chosen.contains($0) }).prefix(maxCheckboxes)
+        let boxes = shown.sorted().map { choice("checkbox", "topic", $0, "\($0)", isChosen: chosen.contains($0)) }
+        let more: Html =
+            topics.count > maxCheckboxes
+            ? "<p class=\"hint\">The group reads \(DisplayFormat.count(topics.count - maxCheckboxes)) more topics. Write the name of one below.</p>"
+            : .none
+        return """
+            <p>Choose topics, and where the group shall go on reading. The next page shows what would change.</p>
+            <form class="stacked">
+            \(FormField.hidden("name", value: query["name"]))
+            \(FormField.hidden("preview", value: "1"))
+            <fieldset><legend>Topics</legend>
+            \(boxes.isEmpty ? ["<p>The group reads no topic yet.</p>"] : boxes)
+            \(more)
+            \(FormField(title: "Another topic", name: "other", value: query["other"]).html)
+            \(FormField(title: "Only these partitions", name: "partition", value: query["partition"], placeholder: "all").html)
+            </fieldset>
+            <fieldset><legend>Go on reading</legend>
+            \(target("start", "at the first record: everything again"))
+            \(target("end", "behind the last record: leave out what waits"))
+            \(target("time", "at the time (UTC) \(field("time", "Time in UTC", "-2h or 2026-11-21 09:41"))"))
+            \(target("offset", "at the offset \(field("offset", "Offset", "484")), such as the one after a record that fails"))
+            \(target("shift", "a number of records later, or earlier with a minus \(field("shift", "Records", "1 or -100"))"))
+            </fieldset>
+            <button>Show what would change</button>
+            </form>
+            """
+    }
+
+    /// The selected reset mode. If none is selected, the only mode whose field has a value.
+    private static func resetMode(_ query: Query) -> String {
+        let written = ["time", "offset", "shift"].filter { !query[$0].isEmpty }
+        return query["to"].isEmpty && written.count == 1 ? written[0] : query["to"]
+    }
+
+    /// Whether the URL specifies a reset mode and the value that it requires.
+    private static func isChosen(_ query: Query) -> Bool {
+        query.has("to") && (!["time", "offset", "shift"].contains(query["to"]) || !query[query["to"]].isEmpty)
+    }
+
+    // MARK: The preview
+
+    private static func preview(_ request: PageRequest, committed: [CommittedOffset], group: ConsoleGroupHandle) throws
+        -> Html
+    {
+        let moves = try moves(request.query, committed: committed, userSession: group.userSession)
+        let described = describe(group)
+        var table = Table(
+            "Changes",
+            columns: [.text("Partition"), .number("Committed now"), .number("Will be"), .number("Difference")])
+        table.rows = moves.map { move in
+            let (skipped, repeated) = move.change
+            let difference =
+                skipped > 0
+                ? "\(DisplayFormat.count(skipped)) left out"
+                : repeated > 0 ? "\(DisplayFormat.count(repeated)) again" : move.from.map { _ in "none" }
+            return [
+                "\(move.partition.topic) \(move.partition.partition)",
+                "\(move.from.map { DisplayFormat.count($0.rawValue) } ?? "none")",
+                "\(DisplayFormat.count(move.to.rawValue))", "\(difference ?? "new")",
+            ]
+        }
+        let (skipped, repeated) = moves.map(\.change).reduce((0, 0)) { ($0.0 + $1.skipped, $0.1 + $1.repeated) }
+        let changed = moves.filter { $0.from != $0.to }
+        guard !changed.isEmpty else {
+            return "\(Layout.note(.note, content: "The group is there already. Nothing would change."))\(table.html)"
+        }
+        return """
+            <p>Nothing is changed yet.</p>
+            \(skipped > 0 ? Layout.note(.warning, content: "\(DisplayFormat.count(skipped, one: "unread record")) will be left out.") : .none)
+            \(repeated > 0 ? Layout.note(.note, content: "\(DisplayFormat.count(repeated, one: "record")) will be read again.") : .none)
+            \(table.html)
+            \(described.map { warning($0) } ?? .none)
+            <form method="post" action="?name=\(query: group.name)" class="actions" data-wait="Moving offsets …">
+            \(Layout.csrfField(group.userSession))
+            <input type="hidden" name="moves" value="\(list(changed) { $0.to })">
+            <input type="hidden" name="seen" value="\(list(changed) { $0.from })">
+            <button>Move \(DisplayFormat.count(changed.count, one: "offset"))</button>
+            <a class="button quiet" href="?\(request.query.with(("to", ""), ("preview", "")).text)">Choose again</a>
+            </form>
+            """
+    }
+
+    /// Encodes one line per partition offset, in the format that `offsets(in:)` parses.
+    private static func list(_ moves: [Move], offset: (Move) -> Offset?) -> String {
+        moves.compactMap { move in
+            offset(move).map { "\(move.partition.partition) \($0.rawValue) \(move.partition.topic)" }
+        }.joined(separator: "\n")
+    }
+
+    private static func offsets(in text: String) -> [OffsetToCommit] {
+        text.split(whereSeparator: \.isNewline).compactMap { line in
+            let parts = line.split(separator: " ", maxSplits: 2).map(String.init)
+            guard parts.count == 3, let partition = Int32(parts[0]), let offset = Int64(parts[1]) else { return nil }
+            return OffsetToCommit(TopicPartition(parts[2], partition), offset: Offset(offset))
+        }
+    }
+
+    private static func warning(_ group: DescribedGroup) -> Html {
+        guard !group.members.isEmpty else { return .none }
+        return Layout.note(
+            .warning,
+            content: """
+                The group has \(DisplayFormat.count(group.members.count, one: "member")). Reading stops for a moment while the offsets change, and
+                goes on from there. A member that does not give its partitions back within \(TimeExpression.text(PausedGroup.waitLimit)) is
+                removed from the group, so that the others need not wait for it. If it is alive, it joins again.
+                """)
+    }
+
+    private static func moves(_ query: Query, committed: [CommittedOffset], userSession: UserSession) throws -> [Move] {
+        let other = query["other"]
+        let topics = Set(query.all("topic") + (other.isEmpty ? [] : [other]))
+        guard !topics.isEmpty else { throw PageError("Choose at least one topic.") }
+        let numbers = try numbers(query["partition"])
+        let partitions = try topics.sorted().flatMap { topic in
+            try userSession.topic(topic).partitions.map(\.partition).filter { numbers?.contains($0) ?? true }.map {
+                TopicPartition(topic, $0)
+            }
+        }
+        guard !partitions.isEmpty else { throw PageError("The topics do not have these partitions.") }
+        guard partitions.count <= maxPartitions else {
+            throw PageError("These are \(partitions.count) partitions. Choose topics with \(maxPartitions) at most.")
+        }
+        let current = Dictionary(committed.map { ($0.partition, $0.offset) }) { first, _ in first }
+        let bounds = try userSession.bounds(of: partitions)
+        let target = try target(query, partitions: partitions, userSession: userSession)
+        return try partitions.sorted().map { partition in
+            guard let bounds = bounds[partition] else {
+                throw PageError("The partition \(partition) does not exist any more.")
+            }
+            let wanted = target(partition, current[partition], bounds)
+            let position = ReadingPosition(committed: current[partition], start: bounds.start, end: bounds.end)
+            return Move(partition: partition, position: position, to: min(max(wanted, bounds.start), bounds.end))
+        }
+    }
+
+    /// Nil for all partitions.
+    private static func numbers(_ text: String) throws -> Set<Int32>? {
+        guard !text.isEmpty else { return nil }
+        let isSeparator = { (character: Character) in character == "," || character == " " }
+        let numbers = text.split(whereSeparator: isSeparator).compactMap { Int32($0) }
+        guard numbers.count == text.split(whereSeparator: isSeparator).count else {
+            throw PageError("“\(text)” are no partitions. Write numbers such as 0, 3.")
+        }
+        return Set(numbers)
+    }
+
+    private typealias Target = (TopicPartition, Offset?, PartitionBounds) -> Offset
+
+    private static func target(_ query: Query, partitions: [TopicPartition], userSession: UserSession) throws -> Target
+    {
+        switch resetMode(query) {
+        case "start": return { $2.start }
+        case "end": return { $2.end }
+        case "shift":
+            guard let count = Int64(query["shift"]) else {
+                throw PageError("Write by how many records the offsets shall move, such as 1 or -100.")
+            }
+            return { partition, current, bounds in
+                let from = current ?? bounds.start
+                return from + min(max(count, bounds.start - from), bounds.end - from)
+            }
+        case "offset":
+            guard let offset = Int64(query["offset"]), offset >= 0 else {
+                throw PageError("Write the offset from which the group shall go on, such as 484.")
+            }
+            return { _, _, _ in Offset(offset) }
+        case "time":
+            guard let time = TimeExpression.time(query["time"], now: SystemClock().wallClock) else {
+                throw PageError("Write a time, such as -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
+            }
+            let found = try userSession.offsets(partitions.map { ($0, .time(time)) })
+            let offsets = Dictionary(found.map { ($0.partition, $0.offset) }) { first, _ in first }
+            return { partition, _, bounds in offsets[partition].flatMap { $0 < .zero ? nil : $0 } ?? bounds.end }
+        default: throw PageError("Choose where the group shall go on reading.")
+        }
+    }
+
+    // MARK: Applying the reset
+
+    private static func apply(_ form: Query, group: ConsoleGroupHandle) throws -> PageResponse {
+        let offsets = offsets(in: form.untrimmed("moves"))
+        let seen = Dictionary(Self.offsets(in: form.untrimmed("seen")).map { ($0.partition, $0.offset) }) { first, _ in
+            first
+        }
+        guard !offsets.isEmpty, offsets.count <= maxPartitions else { throw PageError.incompleteForm }
+        let history = try? group.history()
+        var removed = 0
+        var passed = 0
+        func change() throws {
+            let current = seen.isEmpty ? [] : try group.committed()
+            let rest = offsets.filter { move in
+                guard let from = seen[move.partition], from < move.offset else { return true }
+                return !current.contains { $0.partition == move.partition && $0.offset >= move.offset }
+            }
+            passed = offsets.count - rest.count
+            if !rest.isEmpty { try commit(rest, group: group) }
+        }
+        if let history, !history.isIdle, !history.isPaused {
+            removed = try PausedGroup.during(group, change: change)
+        } else {
+            try change()
+        }
+        group.userSession.lagRateTracker.forget(group.name)
+        return .redirect(
+            "group?name=\(Query.encoded(group.name))&moved=\(offsets.count - passed)"
+                + (removed > 0 ? "&removed=\(removed)" : "")
+                + (passed > 0 ? "&passed=\(passed)" : ""))
+    }
+
+    private static func commit(_ offsets: [OffsetToCommit], group: ConsoleGroupHandle) throws {
+        let outcomes: [OffsetOutcome] = try group.userSession.perform {
+            $0.commitOffsets(group.coordinator.value, offsets: offsets, completion: $1)
+        }
+        guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
+        guard refused.code != .unknownMemberId else {
+            throw PageError(
+                "The group has members, which would overwrite the offsets. Stop them, and try again. Nothing was changed."
+            )
+        }
+        throw ClientError.refused(refused.code, "\(refused.partition): \(refused.code.message)")
+    }
+}
+
+/// Pauses a group during an offset reset, because active members would overwrite the offsets.
+enum PausedGroup {
+    static let waitLimit: Duration = .seconds(30)
+
+    /// Returns how many members were removed, since they did not revoke their partitions.
+    static func during(_ group: ConsoleGroupHandle, change: () throws -> Void) throws -> Int {
+        var fence = GroupFence(waitLimit: waitLimit)
+        fence.hanging = Set(try group.lag().stalls.compactMap(\.member?.id))
+        // The pause has an expiry, so the group resumes even if this process exits.
+        let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(30)).wholeMilliseconds
+        try group.userSession.perform { $0.setPause(of: group.name, end: "\(end)", completion: $1) }
+        let result = Result {
+            guard case .idle(let removed) = try fence.awaitIdle(group.userSession, coordinator: group.coordinator)
+            else {
+                throw PageError(
+                    """
+                    Members keep their partitions in spite of the pause. The group goes on as before, and no offset was moved. Stop its
+                    consumers, and try again.
+                    """, status: 503)
+            }
+            try change()
+            return removed.count
+        }
+        do throws(ClientError) {
+            try group.userSession.perform { $0.setPause(of: group.name, end: nil, completion: $1) }
+        } catch {
+            // Report the outcome of the reset first, since it matters more than the failure to resume.
+            let outcome = (try? result.get()) == nil ? "No offset was moved" : "The offsets were moved"
+            throw PageError(
+                "\(outcome), but the group is still paused: \(error). It goes on by itself in a minute.", status: 503)
+        }
+        return try result.get()
+    }
+}

@@ -1,0 +1,81 @@
+// Messages for the group page about members that make no progress. Only a member's own log identifies the offending
+// record, because it may have fetched many before failing. The messages therefore list candidates and let the operator
+// choose the offset to skip to.
+
+import AdminClient
+import Basics
+import ClientCore
+
+struct StallMessages {
+    let report: GroupLagReport
+    let now: Timestamp
+
+    /// Describes members that repeatedly join and leave without progress, if any.
+    var failing: Html? {
+        for stall in report.stalls {
+            guard case .departures(let count) = stall.cause else { continue }
+            return """
+                <strong>Members fail again and again.</strong> \(DisplayFormat.count(count)) have gone since \(time(stall)), and none has
+                come further. They may fail at \(candidates(stall)). Their logs say why. \(skipRecordLinks(stall))
+                \(report.group.members.isEmpty ? "Now the group has no members." : Html.none)
+                """
+        }
+        return nil
+    }
+
+    /// Describes members that are connected but not committing.
+    var hanging: Html? {
+        let texts = report.stalls.prefix(3).compactMap { stall -> Html? in
+            guard let member = stall.member else { return nil }
+            let place: Html =
+                stall.readsElsewhere
+                ? "does not get further in \(stall.candidates[0].partition.description)" : "stands still"
+            return """
+                <strong>\(member.clientId) \(place).</strong> It has committed nothing\(stall.readsElsewhere ? " there" : Html.none) since
+                \(time(stall)), though records wait. It may hang at \(candidates(stall)). Its log says at which.
+                \(skipRecordLinks(stall)) Then restart the member: before, another one would get the same record.
+                """
+        }
+        return texts.isEmpty ? nil : texts.joined(by: "<br>")
+    }
+
+    /// Members that hold up a rebalance.
+    var blockingRebalance: Html? {
+        guard let history = report.history,
+            let begin = history.events.last(where: { $0.kind == "rebalance-began" })?.time
+        else {
+            return nil
+        }
+        let time = Duration.milliseconds(now.milliseconds - begin.milliseconds)
+        let late = report.group.members.filter { history.members[$0.id]?.isAwaited ?? false }
+        guard time > .seconds(10), !late.isEmpty else { return nil }
+        return """
+            <strong>All members wait for \(late.prefix(3).map(\.clientId).joined(separator: ", ")).</strong> A rebalance has been going
+            on for \(TimeExpression.text(time)), and nobody reads before its end. That member may hang: restart it.
+            """
+    }
+
+    private func time(_ stall: GroupStall) -> Html {
+        let begin = (now.milliseconds - stall.duration.wholeMilliseconds) / 1000 * 1000
+        return "\(DisplayFormat.time(Timestamp(milliseconds: begin))), for \(TimeExpression.text(stall.duration))"
+    }
+
+    private func candidates(_ stall: GroupStall) -> Html {
+        let links = stall.candidates.prefix(6).map { RecordPage.link($0.partition, offset: $0.offset) }
+        let rest = stall.candidates.count - links.count
+        return stall.candidates.count == 1
+            ? "the record at \(links.joined()), or soon after it"
+            : "one of these records, or soon after: \(links.joined(by: ", "))\(rest > 0 ? " and \(rest) more" : Html.none)"
+    }
+
+    private func skipRecordLinks(_ stall: GroupStall) -> Html {
+        let links = stall.candidates.prefix(3).map { place -> Html in
+            let address: Html = "group-offsets?name=\(query: report.group.id)&amp;topic=\(query: place.partition.topic)"
+            return """
+                <a href="\(address)&amp;partition=\(place.partition.partition)&amp;to=offset">go on behind it in
+                \(place.partition.description)</a>
+                """
+        }
+        return links.isEmpty ? .none : "If a record is bad, \(links.joined(by: " or "))."
+    }
+}

@@ -1,0 +1,123 @@
+// Helpers for calling the management API and rendering its JSON responses.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+import KafkaProtocol
+
+/// A queue, exchange, binding, message or client. Missing fields read as empty.
+struct ApiObject {
+    let value: JsonValue
+
+    subscript(name: String) -> ApiObject { ApiObject(value: value[name] ?? .null) }
+
+    var items: [ApiObject] { value.items.map(ApiObject.init) }
+    var text: String { value.text ?? "" }
+    var number: Int { Int(value.integer ?? 0) }
+    var isTrue: Bool { if case .bool(true) = value { true } else { false } }
+
+    var count: Html { value.integer.map { "\(DisplayFormat.count($0))" } ?? "–" }
+
+    /// Formats a prefetch count, where 0 means unlimited.
+    var limit: Html { number == 0 ? "<span class=\"off\">no limit</span>" : count }
+
+    /// Links to the broker identified by a node name such as `martlet@1`.
+    var broker: Html {
+        guard let id = text.split(separator: "@").last.flatMap({ Int($0) }) else { return "–" }
+        return "<a href=\"broker?id=\(id)\" aria-label=\"Broker \(id)\">\(id)</a>"
+    }
+
+    /// The object's fields. Non-string values are rendered as JSON.
+    var pairs: [(name: String, text: String)] {
+        guard case .object(let fields) = value else { return [] }
+        return fields.map { ($0.name, $0.value.text ?? Json($0.value).text) }
+    }
+
+    /// The fields of an object, one in a line.
+    var lines: Html { pairs.map { "<span class=\"name\">\($0.name)=\($0.text)</span>" }.joined(by: "<br>") }
+
+    func table(_ caption: String, empty: Html) -> Html {
+        var table = Table(caption, columns: [.text("Name"), .text("Value")])
+        table.emptyMessage = empty
+        table.rows = pairs.map { ["<span class=\"name\">\($0.name)</span>", "<span class=\"name\">\($0.text)</span>"] }
+        return table.html
+    }
+
+    func rate(of measure: String) -> Html {
+        Double(self["message_stats"]["\(measure)_details"]["rate"].text).map { "\(DisplayFormat.rate($0))" } ?? "–"
+    }
+
+    /// A badge for each of the given fields that is true.
+    func badges(_ fields: String...) -> [Html] {
+        fields.filter { self[$0].isTrue }.map { Layout.badge(.note, text: $0.replacing("_", with: "-")) }
+    }
+}
+
+/// One page of a list paginated by the broker.
+struct ApiList {
+    let items: [ApiObject]
+    let count: Int
+    private let paging: Paging
+
+    /// `parameters` contains the API's filter and sort parameters. `page` is the console query parameter that holds the
+    /// page number.
+    init(
+        _ path: [String], request: PageRequest, parameters: [(name: String, value: String)] = [], page: String = "page"
+    ) throws {
+        func fetch(_ number: Int) throws -> ApiObject {
+            try request.userSession.api(
+                .get, path: path, query: parameters + [("page", "\(number)"), ("page_size", "\(Paging.defaultSize)")])
+        }
+        let wanted = max(1, request.query.number(page) ?? 1)
+        let found: ApiObject
+        do {
+            found = try fetch(wanted)
+        } catch let problem as PageError where problem.status == 400 && wanted > 1 {
+            // The list has become shorter.
+            found = try fetch(max(1, fetch(1)["page_count"].number))
+        }
+        items = found["items"].items
+        count = found["filtered_count"].number
+        paging = Paging(count, query: request.query, name: page)
+    }
+
+    func fill(_ table: inout Table, row: (ApiObject) -> [Html]) {
+        table.rows = items.map(row)
+        table.paging = paging
+    }
+}
+
+extension UserSession {
+    /// Calls the management API. Not-found and invalid-request errors are thrown as `PageError`.
+    @discardableResult
+    func api(
+        _ method: ManagementCall.Method, path: [String], query: [(name: String, value: String)] = [],
+        body: [(String, Json)]? = nil
+    ) throws -> ApiObject {
+        // An empty last component would address the whole collection.
+        guard !path.contains("") else { throw PageError("The address of this page lacks a name.", status: 404) }
+        do throws(ClientError) {
+            let call = ManagementCall(method, path: path, query: query, body: body.map(Json.object))
+            guard let management else { return ApiObject(value: try manage(call)) }
+            return ApiObject(value: try management.account.perform(call))
+        } catch {
+            guard case .refused(let code, let text) = error, code == .resourceNotFound || code == .invalidRequest else {
+                throw error
+            }
+            throw PageError("The broker says: \(text)", status: code == .resourceNotFound ? 404 : 400)
+        }
+    }
+}
+
+extension Query {
+    /// Parses a form field containing one NAME=VALUE pair per line.
+    func pairs(in field: String) throws -> [(String, Json)] {
+        try untrimmed(field).split { $0 == "\n" || $0 == "\r\n" }.map { line in
+            guard let equals = line.firstIndex(of: "="), equals > line.startIndex else {
+                throw PageError("“\(line)” is no pair: write NAME=VALUE. Nothing was changed.")
+            }
+            return (String(line[..<equals]), .string(String(line[line.index(after: equals)...])))
+        }
+    }
+}

@@ -1,0 +1,91 @@
+// The bindings of a queue or an exchange, and the forms that add and remove one.
+
+import AdminClient
+import Bytes
+import ClientCore
+
+enum BindingForms {
+    enum Direction: String {
+        case incoming, outgoing
+    }
+
+    static func table(_ direction: Direction, of resource: AmqpPageResource, request: PageRequest) throws -> Html {
+        let isIncoming = direction == .incoming
+        let end = resource.kind == .queue ? [] : [isIncoming ? "destination" : "source"]
+        let list = try ApiList(resource.path + ["bindings"] + end, request: request, page: direction.rawValue)
+        var table = Table(
+            isIncoming ? "Bindings to here" : "Bindings from here",
+            columns: [.text(isIncoming ? "From exchange" : "To"), .text("Routing key"), .text("Arguments"), .text("")])
+        table.emptyMessage = isIncoming ? "No exchange sends its messages here." : "Nothing is bound to this exchange."
+        list.fill(&table) { binding in
+            let source = AmqpPageResource(.exchange, name: binding["source"].text, in: resource.host)
+            let kind = AmqpPageResource.Kind(rawValue: binding["destination_type"].text) ?? .queue
+            let target = AmqpPageResource(kind, name: binding["destination"].text, in: resource.host)
+            // Encoded, since a form would change the control characters in a name.
+            let ends = Query().with(
+                ("source", source.name), ("kind", kind.rawValue), ("target", target.name),
+                ("key", binding["properties_key"].text))
+            let button = ActionButton(
+                title: "Unbind", fields: [("binding", ends.text)],
+                ariaLabel: "Unbind \(target.name) from \(source.name) with the key “\(binding["routing_key"].text)”")
+            return [
+                isIncoming ? source.link : "<span class=\"off\">\(kind.rawValue)</span> \(target.link)",
+                "<span class=\"name\">\(binding["routing_key"].text)</span>", binding["arguments"].lines,
+                source.isDefaultExchange ? .none : button.html(for: request.userSession),
+            ]
+        }
+        return table.html
+    }
+
+    static func unbind(_ form: Query, at resource: AmqpPageResource, userSession: UserSession) throws -> PageResponse {
+        let ends = Query(form["binding"])
+        guard let kind = AmqpPageResource.Kind(rawValue: ends["kind"]) else { throw PageError.incompleteForm }
+        let target = AmqpPageResource(kind, name: ends.untrimmed("target"), in: resource.host)
+        try userSession.api(.delete, path: path(from: ends.untrimmed("source"), to: target) + [ends.untrimmed("key")])
+        return .redirect(resource.address())
+    }
+
+    /// Handles the bind form, which takes a source exchange on a queue's page and a destination on an exchange's page.
+    static func bind(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        let form = request.form ?? Query()
+        let object = try request.userSession.api(.get, path: resource.path)
+        let other = form.untrimmed("other")
+        let isQueue = resource.kind == .queue
+        let outcome = try FormOutcome(request) { form in
+            guard !other.isEmpty else { throw PageError("Write the name of the other end. Nothing was changed.") }
+            let target =
+                isQueue
+                ? resource
+                : AmqpPageResource(
+                    AmqpPageResource.Kind(rawValue: form["kind"]) ?? .queue, name: other, in: resource.host)
+            let bindingFields: [(String, Json)] = [
+                ("routing_key", .string(form.untrimmed("key"))),
+                ("arguments", .object(try form.pairs(in: "arguments"))),
+            ]
+            try request.userSession.api(
+                .post, path: path(from: isQueue ? other : resource.name, to: target), body: bindingFields)
+            return .none
+        }
+        if request.form != nil, outcome.status == 200 { return .redirect(resource.address()) }
+        let kinds = FormField.menu(
+            "To", name: "kind", options: [("queue", "a queue"), ("exchange", "an exchange")], selected: form["kind"])
+        let command = isQueue ? resource : AmqpPageResource(.queue, name: "QUEUE", in: resource.host)
+        let body: Html = """
+            \(outcome.html)
+            <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
+            \(isQueue ? .none : kinds)
+            \(FormField(title: isQueue ? "From the exchange" : "Its name", name: "other", value: other, more: " required").html)
+            \(FormField(title: "Routing key", name: "key", value: form.untrimmed("key")).html)
+            \(FormField.textArea("Arguments, one NAME=VALUE in a line", name: "arguments", value: form.untrimmed("arguments"), rows: 2))
+            <button>Add the binding</button>
+            </form>
+            \(Layout.commands(command.command("bind", more: [isQueue ? "EXCHANGE" : resource.name, "KEY"])))
+            """
+        return resource.page(.bind, object: object, body: body, status: outcome.status)
+    }
+
+    private static func path(from source: String, to target: AmqpPageResource) -> [String] {
+        ["bindings", target.host, "e", source, target.kind == .queue ? "q" : "e", target.name]
+    }
+}

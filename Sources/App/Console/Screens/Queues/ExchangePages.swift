@@ -1,0 +1,46 @@
+// The exchange list page and the exchange detail page with its bindings.
+
+import AdminClient
+import ClientCore
+
+enum ExchangePages {
+    static func list(_ request: PageRequest) throws -> PageResponse {
+        let hosts = try VirtualHostFilter(request)
+        let list = try ApiList(["exchanges"] + hosts.path, request: request, parameters: [("name", request.query["q"])])
+        var table = Table(
+            "Exchanges",
+            columns: [.text("Exchange")] + hosts.columns + [.text("Type"), .text("Features"), .text("Policy")])
+        table.emptyMessage = "No exchange has “\(request.query["q"])” in its name."
+        list.fill(&table) { exchange in
+            let link = AmqpPageResource(.exchange, name: exchange["name"].text, in: exchange["vhost"].text).link
+            let badges = exchange.badges("durable", "auto_delete", "internal").joined(by: " ")
+            return [link] + hosts.cells(exchange) + ["\(exchange["type"].text)", badges, "\(exchange["policy"].text)"]
+        }
+        let body: Html = """
+            \(FormField.search("Find an exchange", query: request.query, more: hosts.menu))
+            <p class="count" role="status">\(DisplayFormat.count(list.count, one: "exchange"))</p>
+            \(table.html)
+            \(Layout.commands(["martlet", "exchange", "list"] + hosts.option))
+            """
+        return AmqpTabs.exchanges.page(body)
+    }
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        if let form = request.form {
+            return try BindingForms.unbind(form, at: resource, userSession: request.userSession)
+        }
+        let exchange = try request.userSession.api(.get, path: resource.path)
+        let policy = exchange["policy"].text
+        let hint: Html = "<p>Every queue is bound to it, with its name as the routing key.</p>"
+        let body: Html = """
+            \(Layout.definitionList([("Virtual host", "\(resource.host)"), ("Policy", "\(policy.isEmpty ? "none" : policy)")]))
+            \(resource.isDefaultExchange ? hint : .none)
+            <h2>Bindings from here</h2>\(try BindingForms.table(.outgoing, of: resource, request: request))
+            <h2>Bindings to here</h2>\(try BindingForms.table(.incoming, of: resource, request: request))
+            <h2>Arguments</h2>\(exchange["arguments"].table("Arguments", empty: "The exchange was declared without arguments."))
+            \(Layout.commands(resource.command("describe")))
+            """
+        return resource.page(.summary, object: exchange, body: body)
+    }
+}

@@ -1,0 +1,54 @@
+// The form that publishes a message: to an exchange, or through the default one to a queue.
+
+import AdminClient
+import Bytes
+import ClientCore
+
+enum PublishPage {
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        let object = try request.userSession.api(.get, path: resource.path)
+        let outcome = try FormOutcome(request) { try publish($0, to: resource, userSession: request.userSession) }
+        let form = request.form ?? Query().with(("properties", "delivery_mode=2"))
+        let key =
+            resource.kind == .queue
+            ? .none : FormField(title: "Routing key", name: "key", value: form.untrimmed("key")).html
+        let body: Html = """
+            \(outcome.html)
+            <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
+            \(key)
+            \(FormField.textArea("Body", name: "body", value: form.untrimmed("body"), rows: 6))
+            \(FormField.textArea("Headers, one NAME=VALUE in a line", name: "headers", value: form.untrimmed("headers"), rows: 2))
+            \(FormField.textArea("Properties, such as content_type=application/json", name: "properties", value: form.untrimmed("properties"), rows: 2))
+            <button>Publish the message</button>
+            </form>
+            \(Layout.commands(resource.command("publish")))
+            """
+        return resource.page(.publish, object: object, body: body, status: outcome.status)
+    }
+
+    private static func publish(_ form: Query, to resource: AmqpPageResource, userSession: UserSession) throws -> Html {
+        var properties = try form.pairs(in: "properties")
+        if let (unknown, _) = properties.first(where: { !ManagementCall.propertyNames.contains($0.0) }) {
+            throw PageError(
+                "“\(unknown)” is no property: there are \(ManagementCall.propertyNames.joined(separator: ", ")).")
+        }
+        if case let headers = try form.pairs(in: "headers"), !headers.isEmpty {
+            properties.append(("headers", .object(headers)))
+        }
+        let (exchange, key) =
+            resource.kind == .queue
+            ? (AmqpPageResource(.exchange, name: "", in: resource.host), resource.name)
+            : (resource, form.untrimmed("key"))
+        // Browsers send lines with a carriage return.
+        let message: [(String, Json)] = [
+            ("routing_key", .string(key)), ("properties", .object(properties)),
+            ("payload", .string(form.untrimmed("body").replacing("\r\n", with: "\n"))),
+        ]
+        return try userSession.api(.post, path: exchange.path + ["publish"], body: message)["routed"].isTrue
+            ? Layout.note(.good, content: "<strong>Published and routed:</strong> a queue has the message.")
+            : Layout.note(
+                .warning,
+                content: "<strong>Not routed:</strong> no binding leads this message to a queue, so it is dropped.")
+    }
+}

@@ -1,0 +1,127 @@
+// Forms that inspect, move and purge a queue's messages.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+
+enum QueueForms {
+    private static let maxGetCount = 50
+
+    // MARK: Inspecting
+
+    static func messages(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        let queue = try request.userSession.api(.get, path: resource.path)
+        let outcome = try FormOutcome(request) { form in
+            guard let count = form.number("count"), (1...maxGetCount).contains(count) else {
+                throw PageError("Write a number from 1 to \(maxGetCount).")
+            }
+            let parameters: [(String, Json)] = [
+                ("count", .int(count)), ("ackmode", .string("ack_requeue_true")), ("encoding", .string("base64")),
+                ("truncate", .int(RecordText.maxDisplayBytes)),
+            ]
+            let found = try request.userSession.api(.post, path: resource.path + ["get"], body: parameters).items
+            guard !found.isEmpty else { return Layout.note(.note, content: "No message is ready.") }
+            let them = found.count == 1 ? "it" : "them"
+            return Layout.note(
+                .good, content: "Got \(DisplayFormat.count(found.count, one: "message")) and put \(them) back.")
+                + found.enumerated().map { message($1, number: $0 + 1, in: resource.host) }.joined()
+        }
+        let count = request.form?["count"] ?? "1"
+        let body: Html = """
+            <p>This takes the first messages as a consumer does, and puts them back. That does not count as a delivery.</p>
+            <form method="post" class="bar">\(Layout.csrfField(request.userSession))
+            \(FormField(title: "How many", name: "count", value: count, more: " required inputmode=\"numeric\"").html)
+            <button>Get messages and put them back</button>
+            </form>
+            \(outcome.html)
+            \(Layout.commands(resource.command("get", more: ["--requeue"])))
+            """
+        return resource.page(.messages, object: queue, body: body, status: outcome.status)
+    }
+
+    private static func message(_ message: ApiObject, number: Int, in host: String) -> Html {
+        let properties = message["properties"]
+        let size = message["payload_bytes"].number
+        var details: [(name: String, value: Html)] = [
+            ("Exchange", AmqpPageResource(.exchange, name: message["exchange"].text, in: host).link),
+            ("Routing key", "\(message["routing_key"].text)"),
+            ("Redelivered", message["redelivered"].isTrue ? "yes" : "no"),
+            ("Size", "\(DisplayFormat.bytes(size))"),
+        ]
+        details += properties.pairs.filter { $0.name != "headers" }.map { ($0.name, "\($0.text)") }
+        let headers = properties["headers"]
+        let bytes = ByteSlice(Base64.decode(Array(message["payload"].text.utf8)) ?? [])
+        return """
+            <h2>Message \(number)</h2>
+            \(Layout.definitionList(details))
+            \(headers.pairs.isEmpty ? .none : "<h3>Headers</h3>" + headers.table("Headers of message \(number)", empty: .none))
+            <h3>Body</h3>\(RecordText.block(bytes, totalBytes: size))
+            """
+    }
+
+    // MARK: Moving
+
+    static func move(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        let destination = request.form?.untrimmed("destination") ?? ""
+        var remaining = 0
+        let outcome = try FormOutcome(request) { form in
+            var parameters: [(String, Json)] = [("destination", .string(destination))]
+            if !form["count"].isEmpty {
+                guard let count = form.number("count"), count > 0 else {
+                    throw PageError("Write the number in digits, or nothing for all. Nothing was moved.")
+                }
+                parameters.append(("count", .int(count)))
+            }
+            let done = try request.userSession.api(.post, path: resource.path + ["move"], body: parameters)
+            remaining = done["remaining"].number
+            let target = AmqpPageResource(.queue, name: destination, in: resource.host).link
+            let rest = remaining > 0 ? " \(DisplayFormat.count(remaining, one: "is", many: "are")) left to move." : ""
+            return Layout.note(
+                remaining > 0 ? .warning : .good,
+                content: "Moved \(DisplayFormat.count(done["moved"].number, one: "message")) to \(target).\(rest)")
+        }
+        let queue = try request.userSession.api(.get, path: resource.path)
+        let count = remaining > 0 ? "\(remaining)" : outcome.status == 200 ? "" : request.form?["count"] ?? ""
+        let body: Html = """
+            \(outcome.html)
+            \(Layout.definitionList(QueueList.counts(queue)))
+            <p>This moves ready messages to another queue of the same virtual host, the first ones first. Each leaves this
+            queue when the other has stored it.</p>
+            <form method="post" class="stacked" data-wait="Moving…">\(Layout.csrfField(request.userSession))
+            \(FormField(title: "To the queue", name: "destination", value: destination, more: " required").html)
+            \(FormField(title: "How many", name: "count", value: count, placeholder: "all", more: " inputmode=\"numeric\"").html)
+            \(remaining > 0 ? "<button autofocus>Go on</button>" as Html : "<button>Move the messages</button>")
+            </form>
+            \(Layout.commands(resource.command("move", more: [destination.isEmpty ? "DESTINATION" : destination])))
+            """
+        return resource.page(.move, object: queue, body: body, status: outcome.status)
+    }
+
+    // MARK: Deleting
+
+    static func purge(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        if request.form != nil {
+            try request.userSession.api(.delete, path: resource.path + ["contents"])
+            return .redirect(resource.address())
+        }
+        let queue = try request.userSession.api(.get, path: resource.path)
+        let count =
+            queue["messages_ready"].value.integer.map { DisplayFormat.count($0, one: "ready message") }
+            ?? "all ready messages"
+        let body: Html = """
+            <section class="box warning">
+            <p><strong>Delete \(count) for ever?</strong> Those that come until then are deleted, too. Unacked ones stay.</p>
+            <form method="post" class="actions">\(Layout.csrfField(request.userSession))
+            <button class="danger">Delete them</button>
+            <a class="button quiet" href="\(resource.address())">Cancel</a>
+            </form>
+            </section>
+            \(Layout.commands(resource.command("purge")))
+            """
+        return resource.page(.purge, object: queue, body: body)
+    }
+}

@@ -1,0 +1,81 @@
+// The queue detail page: message counts, consumers, bindings, arguments and policy.
+
+import AdminClient
+import ClientCore
+
+enum QueuePage {
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let resource = AmqpPageResource(request)
+        if let form = request.form {
+            return try BindingForms.unbind(form, at: resource, userSession: request.userSession)
+        }
+        let queue = try request.userSession.api(.get, path: resource.path)
+        var statistics = QueueList.counts(queue) + QueueList.rates(queue) + [("Redeliver", queue.rate(of: "redeliver"))]
+        if let report = QueueReport.all(behind: [queue], userSession: request.userSession).values.first {
+            statistics +=
+                [("Delayed", report.delayed)]
+                + (report.deadLetterTopic == nil ? [] : [("Dead letters", report.deadLetters)])
+        }
+        let down = Layout.note(
+            .bad, content: "<strong>The leader of this queue does not answer.</strong> <a href=\"brokers\">Brokers</a>")
+        let body: Html = """
+            \(queue["state"].text == "down" ? down : .none)
+            \(Layout.definitionList(statistics))
+            \(Layout.definitionList(placement(queue)))
+            <h2>Consumers</h2>\(consumers(queue, query: request.query))
+            <h2>Bindings</h2>\(try BindingForms.table(.incoming, of: resource, request: request))
+            <h2>Arguments</h2>\(queue["arguments"].table("Arguments", empty: "The queue was declared without arguments."))
+            <h2>Policy</h2>\(policy(queue))
+            \(Layout.commands(resource.command("describe")))
+            """
+        return resource.page(.summary, object: queue, body: body)
+    }
+
+    private static func placement(_ queue: ApiObject) -> [(name: String, value: Html)] {
+        let inSync = queue["online"].items.map(\.text)
+        let replicas = queue["members"].items.map { member -> Html in
+            member.broker + (inSync.contains(member.text) ? .none : " " + Layout.badge(.warning, text: "behind"))
+        }
+        var details: [(name: String, value: Html)] = [
+            ("Virtual host", "\(queue["vhost"].text)"), ("Leader", queue["node"].broker),
+        ]
+        if !replicas.isEmpty { details.append(("Replicas", replicas.joined(by: ", "))) }
+        return details + [("Log", QueueList.storageLinks(of: queue))]
+    }
+
+    private static func consumers(_ queue: ApiObject, query: Query) -> Html {
+        var table = Table(
+            "Consumers",
+            columns: [
+                .text("Consumer"), .text("Channel"), .text("User"), .number("Prefetch"), .text("Acknowledges"),
+                .text("State"),
+            ])
+        let details = queue["consumer_details"].items
+        let others = queue["consumers"].number - details.count
+        table.emptyMessage = others > 0 ? "No client of AMQP consumes this queue." : "Nobody consumes this queue."
+        table.fill(details, query: query, page: "consumers") { consumer in
+            let channel = consumer["channel_details"]
+            let state =
+                consumer["active"].isTrue ? Layout.badge(.good, text: "active") : Layout.badge(.note, text: "waits")
+            return [
+                "<span class=\"name\">\(consumer["consumer_tag"].text)</span>",
+                "<a href=\"amqp-channels?connection=\(query: channel["connection_name"].text)\">\(channel["name"].text)</a>",
+                "\(channel["user"].text)", consumer["prefetch_count"].limit,
+                consumer["ack_required"].isTrue ? "yes" : "no",
+                ([state] + consumer.badges("exclusive")).joined(by: " "),
+            ]
+        }
+        guard others > 0 else { return table.html }
+        let group: Html = "<a href=\"share-group?name=\(query: queue["topic"].text)\">its share group</a>"
+        return "\(table.html)<p>\(DisplayFormat.count(others, one: "more consumer")): see \(group).</p>"
+    }
+
+    private static func policy(_ queue: ApiObject) -> Html {
+        let names = [("Policy", queue["policy"].text), ("Operator policy", queue["operator_policy"].text)].filter {
+            !$0.1.isEmpty
+        }
+        let values = queue["effective_policy_definition"].table(
+            "What the policy sets", empty: "No policy sets anything here.")
+        return (names.isEmpty ? .none : Layout.definitionList(names.map { ($0.0, "\($0.1)") })) + values
+    }
+}

@@ -1,0 +1,177 @@
+// The dead-letter topic page: lists pending dead letters and their sources, and redrives or deletes them.
+
+import Basics
+import Bytes
+import ClientCore
+import Environment
+import Reactor
+import Records
+
+enum DeadLetterPages {
+    /// The time budget for counting dead letters by destination.
+    private static let countingTimeBudget: Duration = .seconds(1)
+    /// The time budget for one redrive request. The remainder needs another request.
+    private static let redriveTimeBudget: Duration = .seconds(20)
+
+    private static let maxShown = 50
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        return try TopicPageHeader.page(topic, tab: .deadLetters, request: request) {
+            let note =
+                try request.form.map { try change($0, topic: topic.name, userSession: request.userSession) } ?? .none
+            let deadLetters = try DeadLetterTopic(topic.name, client: request.userSession)
+            return """
+                \(note)
+                \(Layout.definitionList([
+                    ("Waiting", "\(DisplayFormat.count(deadLetters.pendingCount))"), ("Put back", "\(DisplayFormat.count(deadLetters.redrivenCount))"),
+                ]))
+                \(deadLetters.pendingCount > 0 ? waiting(deadLetters, request: request) : "<p>No dead letter waits here.</p>")
+                \(Layout.commands(
+                    ["martlet", "dlq", "peek", topic.name], ["martlet", "dlq", "redrive", topic.name, "--execute"],
+                    ["martlet", "dlq", "purge", topic.name]))
+                """
+        }
+    }
+
+    /// Renders the bulk actions first, because the list may be long.
+    private static func waiting(_ deadLetters: DeadLetterTopic, request: PageRequest) -> Html {
+        if request.query.has("delete") { return deletion(deadLetters, request: request) }
+        let clock = SystemClock()
+        let end = clock.now + countingTimeBudget
+        var redriveRun = RedriveRun(deadLetters, client: request.userSession)
+        redriveRun.skipsMissing = true
+        let list: Html =
+            "<h2>Why they are here</h2>\((try? list(deadLetters, userSession: request.userSession).html) ?? .none)"
+        let isComplete: Bool
+        do {
+            isComplete = try redriveRun.run(isExecuted: false, shouldStop: { clock.now >= end })
+        } catch {
+            return
+                "\(Layout.note(.warning, content: "\(text(error))"))\(form(request, deadLetters: deadLetters, needsTopic: true))\(list)"
+        }
+        var table = Table("Where they go", columns: [.text("Topic"), .number("Records")])
+        table.fill(redriveRun.moved.sorted { $0.key < $1.key }, query: request.query) { name, count in
+            [
+                "<a href=\"topic?name=\(query: name)\">\(name)</a>",
+                "\(DisplayFormat.count(count))\(isComplete ? "" : " and more")",
+            ]
+        }
+        let gone: Html =
+            redriveRun.skipped == 0
+            ? .none
+            : Layout.note(
+                .warning,
+                content:
+                    "\(DisplayFormat.count(redriveRun.skipped, one: "dead letter")) only name a record that is gone. They are left out."
+            )
+        return
+            "\(form(request, deadLetters: deadLetters, needsTopic: false))\(gone)\(list)<h2>Where they go</h2>\(table.html)"
+    }
+
+    /// The oldest pending dead letters and their reasons. Values stored only in the source topic are fetched while the
+    /// time budget lasts.
+    private static func list(_ topic: DeadLetterTopic, userSession: UserSession) throws -> Table {
+        let deadLetters = try topic.pendingDeadLetters(atMost: maxShown, client: userSession)
+        let clock = SystemClock()
+        let end = clock.now + countingTimeBudget
+        var table = Table(
+            "Dead letters that wait, oldest first",
+            columns: [
+                .text("Time (UTC)"), .text("Dead letter"), .text("Comes from"), .text("Value"), .text("Reason"),
+                .text(""),
+            ])
+        var originals = OriginalReader(userSession)
+        table.rows = deadLetters.map { deadLetter in
+            let source = deadLetter.source.map { RecordPage.link($0.partition, offset: $0.offset) }
+            let original = deadLetter.hasContent || clock.now < end ? try? originals.original(of: deadLetter) : nil
+            let address = RecordPage.address(deadLetter.partition, offset: deadLetter.record.offset)
+            let offset = deadLetter.record.offset.rawValue
+            let button = ActionButton(
+                title: "Put back", address: address, action: "back", ariaLabel: "Put offset \(offset) back")
+            return [
+                DisplayFormat.time(deadLetter.record.timestamp, withZone: false),
+                "<a href=\"\(address)\">offset \(offset)</a>", source ?? "\(deadLetter.topic ?? "–")",
+                original.map { RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0) } ?? "–",
+                "\(deadLetter.explanation ?? "–")",
+                deadLetter.topic == nil ? .none : button.html(for: userSession),
+            ]
+        }
+        return table
+    }
+
+    private static func form(_ request: PageRequest, deadLetters: DeadLetterTopic, needsTopic: Bool) -> Html {
+        """
+        <form method="post" class="bar">\(Layout.csrfField(request.userSession))
+        <div class="grow">\(FormField(
+            title: "Into another topic", name: "target", placeholder: "each into its own", more: needsTopic ? " required" : .none).html)</div>
+        <span class="actions"><button>Put all \(DisplayFormat.count(deadLetters.pendingCount)) back</button>
+        <a class="button quiet" href="?\(request.query.with(("delete", "1")).text)">Delete all</a></span>
+        </form>
+        <p class="hint">Each comes back once, with its key, value and headers. Those that came back one by one are left out.</p>
+        """
+    }
+
+    // MARK: Deletion and redrive
+
+    /// The form carries the current end offsets, so dead letters that arrive later are not deleted.
+    private static func deletion(_ deadLetters: DeadLetterTopic, request: PageRequest) -> Html {
+        let ends = deadLetters.partitions.filter { $0.end > $0.start }.map { "\($0.partition.partition):\($0.end)" }
+        return """
+            <section class="box warning">
+            <p><strong>Delete \(DisplayFormat.count(deadLetters.pendingCount, one: "dead letter")) for ever?</strong> Nobody will work on these records.</p>
+            <form method="post" action="?name=\(query: deadLetters.name)" class="actions">\(Layout.csrfField(request.userSession))
+            \(FormField.hidden("ends", value: ends.joined(separator: ",")))
+            <button class="danger" name="action" value="delete">Delete them</button>
+            <a class="button quiet" href="dead-letters?name=\(query: deadLetters.name)">Cancel</a>
+            </form>
+            </section>
+            """
+    }
+
+    private static func change(_ form: Query, topic: String, userSession: UserSession) throws -> Html {
+        guard form["action"] == "delete" else { return try redrive(form, topic: topic, userSession: userSession) }
+        let ends = form["ends"].split(separator: ",").compactMap { pair -> (TopicPartition, Offset)? in
+            let parts = pair.split(separator: ":")
+            guard parts.count == 2, let partition = Int32(parts[0]), let end = Int64(parts[1]), end >= 0 else {
+                return nil
+            }
+            return (TopicPartition(topic, partition), Offset(end))
+        }
+        guard !ends.isEmpty else { throw PageError("This form is not complete. Nothing was deleted.") }
+        let outcomes: [FoundOffset] = try userSession.perform { $0.deleteRecords(ends, completion: $1) }
+        if let error = outcomes.lazy.compactMap(\.error).first { throw error }
+        return Layout.note(.good, content: "The dead letters are deleted.")
+    }
+
+    private static func redrive(_ form: Query, topic: String, userSession: UserSession) throws -> Html {
+        let clock = SystemClock()
+        let end = clock.now + redriveTimeBudget
+        var redriveRun = RedriveRun(try DeadLetterTopic(topic, client: userSession), client: userSession)
+        redriveRun.target = form["target"].isEmpty ? nil : form["target"]
+        redriveRun.skipsMissing = true
+        do {
+            let isDone = try redriveRun.run(isExecuted: true, shouldStop: { clock.now >= end })
+            let count = redriveRun.moved.values.reduce(0, +)
+            let text = "\(DisplayFormat.count(count, one: "record")) \(count == 1 ? "is" : "are") back"
+            return Layout.note(
+                isDone ? .good : .warning, content: isDone ? "\(text)." : "\(text) so far. Go on with the rest.")
+        } catch let problem as RedriveRun.Problem {
+            return Layout.note(.bad, content: "\(text(problem))")
+        }
+    }
+
+    /// A user-facing message for a redrive error.
+    static func text(_ error: any Error) -> String {
+        switch error as? RedriveRun.Problem {
+        case .unknownSource(let deadLetter):
+            "The record at \(deadLetter.name) does not say from which topic it comes. Name one for it."
+        case .missingTopic(let deadLetter, let topic):
+            "The record at \(deadLetter.name) comes from the topic \(topic), which does not exist. Name another one."
+        case .tooManyMarks(let deadLetter):
+            "Too many dead letters behind \(deadLetter.name) came back one by one. Put the others back together."
+        case .missingRecord(let deadLetter): "The dead letter at \(deadLetter.name) only names a record that is gone."
+        case nil: "\(error)"
+        }
+    }
+}

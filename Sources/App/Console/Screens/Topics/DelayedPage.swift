@@ -1,0 +1,57 @@
+// The console page that lists and cancels a topic's pending delayed records.
+
+import AdminClient
+import Basics
+import ClientCore
+
+enum DelayedPage {
+    private static let maxRows = 100
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        if let form = request.form {
+            let done: DelayedRecords = try request.userSession.perform {
+                $0.cancelDelayedRecords(of: topic.name, choice: .id(form["id"]), completion: $1)
+            }
+            guard done.cancelledCount > 0 else {
+                throw PageError(
+                    done.isComplete ? "The record has appeared already, or was cancelled." : incompleteResultsMessage,
+                    status: 409)
+            }
+            return .redirect("topic-delayed?name=\(Query.encoded(topic.name))")
+        }
+        return try TopicPageHeader.page(topic, tab: .delayed, request: request) {
+            let key = request.query["q"]
+            let found: DelayedRecords = try request.userSession.perform { admin, done in
+                admin.delayedRecords(
+                    of: topic.name, choice: key.isEmpty ? .all : .key(key), count: maxRows, completion: done)
+            }
+            let total = found.counts[topic.name] ?? 0
+            var table = Table(
+                "The next records that are due",
+                columns: [
+                    .text("Due"), .number("Partition"), .text("Key"), .text("Value"), .text("Id"), .text("Action"),
+                ])
+            table.emptyMessage =
+                key.isEmpty
+                ? "No record waits. One with the header martlet-delay=30s would." : "No record with this key waits."
+            table.fill(found.rows, query: request.query) { row in
+                [
+                    "\(TimeExpression.text(row.due))", "\(row.partition)", "\(row.key ?? "–")", "\(row.value ?? "–")",
+                    "\(row.id)",
+                    ActionButton(title: "Cancel", fields: [("id", row.id)], ariaLabel: "Cancel \(row.id)").html(
+                        for: request.userSession),
+                ]
+            }
+            return """
+                \(FormField.search("Find by the whole key", query: request.query, more: FormField.hidden("name", value: topic.name)))
+                <p class="count" role="status">\(DisplayFormat.count(total, one: "record")) waiting\(total > maxRows ? "; here are the first" : "")</p>
+                \(found.isComplete ? .none : Layout.note(.warning, content: "\(incompleteResultsMessage)"))
+                \(table.html)
+                """
+        }
+    }
+
+    private static let incompleteResultsMessage =
+        "Some logs of delayed records have no leader that responds. Try again when the cluster is healthy."
+}

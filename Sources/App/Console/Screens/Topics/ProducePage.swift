@@ -1,0 +1,65 @@
+// The form that writes a record.
+
+import Basics
+import Bytes
+import ClientCore
+import Records
+
+enum ProducePage {
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        var note = Html.none
+        if let form = request.form {
+            do {
+                let delivery = try request.userSession.send(try record(form), to: topic.name)
+                let address = RecordPage.address(
+                    TopicPartition(delivery.topic, delivery.partition), offset: delivery.offset)
+                note = Layout.note(
+                    .good,
+                    content:
+                        "Written: <a href=\"\(address)\">offset \(delivery.offset.rawValue) of partition \(delivery.partition)</a>."
+                )
+            } catch let problem as PageError {
+                note = Layout.note(.bad, content: "\(problem.text)")
+            } catch let error as ClientError {
+                note = Layout.note(.bad, content: "\(String(describing: error))")
+            }
+        }
+        let form = request.form ?? Query()
+        let body: Html = """
+            \(note)
+            <form method="post" class="stacked">\(Layout.csrfField(request.userSession))
+            \(FormField(title: "Key", name: "key", value: form.untrimmed("key"), placeholder: "none").html)
+            \(FormField.textArea("Value", name: "value", value: form.untrimmed("value"), rows: 6))
+            \(FormField.textArea("Headers, one NAME=VALUE in a line", name: "headers", value: form.untrimmed("headers"), rows: 2))
+            \(FormField(title: "Partition", name: "partition", value: form["partition"], placeholder: "by the key").html)
+            \(FormField.checkbox("Without a value: compaction deletes the key", name: "null", isChecked: form.has("null")))
+            <button>Write the record</button>
+            </form>
+            """
+        return try TopicPageHeader.page(topic, tab: .produce, request: request) { body }
+    }
+
+    private static func record(_ form: Query) throws -> ProducerRecord {
+        var partition: Int32?
+        if !form["partition"].isEmpty {
+            guard let number = Int32(form["partition"]) else {
+                throw PageError("“\(form["partition"])” is no partition. Nothing was written.")
+            }
+            partition = number
+        }
+        let headers = try form.untrimmed("headers").split(whereSeparator: \.isNewline).map { line in
+            guard let equals = line.firstIndex(of: "=") else {
+                throw PageError("“\(line)” is no header: write NAME=VALUE. Nothing was written.")
+            }
+            return RecordHeader(key: String(line[..<equals]), value: ByteSlice(line[line.index(after: equals)...].utf8))
+        }
+        // Browsers send lines with a carriage return.
+        let value = form.untrimmed("value").replacing("\r\n", with: "\n")
+        let key = form.untrimmed("key")
+        return ProducerRecord(
+            partition: partition, key: key.isEmpty ? nil : ByteSlice(key.utf8),
+            value: form.has("null") ? nil : ByteSlice(value.utf8),
+            headers: headers)
+    }
+}

@@ -1,0 +1,149 @@
+// The record detail page. A dead letter can be redriven to its source topic from here.
+
+import Basics
+import Bytes
+import ClientCore
+import Environment
+import Reactor
+import Records
+
+enum RecordPage {
+    /// The time budget for finding the previous record.
+    private static let searchTime: Duration = .milliseconds(300)
+
+    static func address(_ partition: TopicPartition, offset: Offset) -> Html {
+        "record?name=\(query: partition.topic)&amp;partition=\(partition.partition)&amp;offset=\(offset.rawValue)"
+    }
+
+    static func link(_ partition: TopicPartition, offset: Offset) -> Html {
+        "<a href=\"\(address(partition, offset: offset))\">\(partition.description) offset \(offset.rawValue)</a>"
+    }
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let topic = try request.userSession.topic(request.query["name"])
+        guard let number = Int32(request.query["partition"]), let offset = Int64(request.query["offset"]) else {
+            throw PageError("The address of this page lacks the partition or the offset.", status: 404)
+        }
+        let partition = TopicPartition(topic.name, number)
+        guard let found = try request.userSession.record(at: Offset(offset), of: partition) else {
+            throw PageError(
+                "There is no record at offset \(offset) of \(partition). It was deleted, or never was.", status: 404)
+        }
+        let record = found.record
+        let own = DeadLetter(record, in: partition)
+        let origin = own.topic == nil || own.topic == topic.name ? nil : own
+        var originals = OriginalReader(request.userSession)
+        let original = try origin.flatMap { $0.hasContent ? nil : try originals.original(of: $0) }
+        if request.query.has("file") {
+            let value = original?.value ?? record.value ?? .empty
+            let name = "\(topic.name)-\(number)-\(offset).\(RecordText.fileExtension(value))"
+            return .file(name: name, type: "application/octet-stream", value)
+        }
+        if let form = request.form { return try redrive(origin, form: form, userSession: request.userSession) }
+        let body: Html = """
+            \(Layout.breadcrumbs(("Topics", "topics"), (topic.name, "topic?name=\(Query.encoded(topic.name))")))
+            <div class="title"><h1>Record \(offset)</h1>\(try neighborLinks(record.offset, partition: partition, userSession: request.userSession))</div>
+            \(try origin.map { try deadLetter($0, original: original, userSession: request.userSession) } ?? .none)
+            \(Layout.definitionList([
+                ("Time", DisplayFormat.time(record.timestamp)), ("Partition", "\(number)"), ("Offset", "\(offset)"),
+                ("Size of the value", "\(DisplayFormat.bytes(found.valueSize))"),
+            ]))
+            <h2>Key</h2>\(RecordText.block(original?.key ?? record.key))
+            <h2>Value</h2>\(RecordText.block(original?.value ?? record.value))
+            <p><a class="button quiet" href="?\(request.query.with(("file", "1")).text)">Save the value as a file</a></p>
+            <h2>Headers</h2>\(headers(record).html)
+            \(Layout.commands(["martlet", "consume", topic.name, "-p", "\(number)", "--offset", "\(offset)", "-n", "1", "-o", "json"]))
+            """
+        return .page(Page(title: "Record \(offset) of \(partition)", section: .topics, body: body))
+    }
+
+    /// Links to the adjacent records, skipping transaction markers and compaction gaps.
+    private static func neighborLinks(_ offset: Offset, partition: TopicPartition, userSession: UserSession) throws
+        -> Html
+    {
+        func link(_ found: FoundRecord?, _ text: String) -> Html {
+            found.map {
+                "<a class=\"button quiet\" href=\"\(address(partition, offset: $0.record.offset))\">\(text)</a> "
+            } ?? .none
+        }
+        let clock = SystemClock()
+        let end = clock.now + searchTime
+        let older = try userSession.lastRecord(of: partition, below: offset) { clock.now >= end }
+        return
+            "<span>\(link(older, "Older"))\(link(try userSession.firstRecord(of: partition, from: offset + 1), "Newer"))</span>"
+    }
+
+    private static func headers(_ record: Record) -> Table {
+        var table = Table("Headers", columns: [.text("Name"), .text("Value")])
+        table.emptyMessage = "This record has no headers."
+        table.rows = record.headers.map {
+            ["\($0.key)", RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0)]
+        }
+        return table
+    }
+
+    // MARK: Dead letters
+
+    /// `original` is the source record, if the dead letter contains only a reference to it.
+    private static func deadLetter(_ deadLetter: DeadLetter, original: OriginalRecord?, userSession: UserSession) throws
+        -> Html
+    {
+        let source = deadLetter.topic ?? ""
+        let deadLetterTopic = try? DeadLetterTopic(deadLetter.partition.topic, client: userSession)
+        let isRedriven =
+            deadLetterTopic?.partitions.first { $0.partition == deadLetter.partition }?.isRedriven(
+                deadLetter.record.offset) ?? false
+        let sourceLink =
+            deadLetter.source.map { link($0.partition, offset: $0.offset) }
+            ?? "<a href=\"topic?name=\(query: source)\">\(source)</a>"
+        let content: Html =
+            deadLetter.hasContent
+            ? .none
+            : original == nil ? " That record is gone." : " Key and value below are those of that record."
+        let title = isRedriven ? "Put back into \(source) again" : "Put back into \(source)"
+        let button = ActionButton(title: title, action: isRedriven ? "again" : "back", style: isRedriven ? "quiet" : "")
+        let hint =
+            isRedriven
+            ? "It was put back already. Once more, and its work may be done twice."
+            : "The topic gets a copy at its end. This record stays here, marked as put back."
+        let heading = isRedriven ? "This dead letter was put back." : "This is a dead letter."
+        return """
+            <section class="box \(isRedriven ? "good" : "note")">
+            <p><strong>\(heading)</strong> It comes from \(sourceLink).\(content)</p>
+            \(deadLetter.explanation.map { "<p>Reason: \($0)</p>" as Html } ?? .none)
+            <div class="actions">\(button.html(for: userSession))
+            <a class="button quiet" href="dead-letters?name=\(query: deadLetter.partition.topic)">All dead letters</a></div>
+            <p class="hint">\(hint)</p>
+            </section>
+            """
+    }
+
+    private static func redrive(_ deadLetter: DeadLetter?, form: Query, userSession: UserSession) throws -> PageResponse
+    {
+        guard let deadLetter, let topic = deadLetter.topic else {
+            throw PageError("The headers of this record do not say from which topic it comes.")
+        }
+        let deadLetterTopic = deadLetter.partition.topic
+        var redriveRun = RedriveRun(try DeadLetterTopic(deadLetterTopic, client: userSession), client: userSession)
+        let note: Html
+        do {
+            if let delivery = try redriveRun.redrive(deadLetter, isRepeated: form["action"] == "again") {
+                let address = RecordPage.address(
+                    TopicPartition(delivery.topic, delivery.partition), offset: delivery.offset)
+                note = Layout.note(
+                    .good, content: "<a href=\"\(address)\">\(topic) has the record again</a>, at its end.")
+            } else {
+                note = Layout.note(.note, content: "This dead letter was put back before. Nothing was written.")
+            }
+        } catch let problem as RedriveRun.Problem {
+            throw PageError("\(DeadLetterPages.text(problem)) Nothing was written.")
+        }
+        let body: Html = """
+            \(Layout.breadcrumbs(("Topics", "topics"), (deadLetterTopic, "topic?name=\(Query.encoded(deadLetterTopic))")))
+            <h1>Put back</h1>
+            \(note)
+            <p><a class="button" href="dead-letters?name=\(query: deadLetterTopic)">Back to the dead letters</a></p>
+            """
+        return .page(Page(title: "Put back", section: .topics, body: body))
+    }
+}

@@ -1,0 +1,109 @@
+// A record search encoded in the page URL. The URL also carries the search's progress, so the console keeps no search
+// state.
+
+import Basics
+import ClientCore
+import Reactor
+import Records
+
+struct RecordQuery {
+    /// The number of results per page.
+    static let pageSize = 50
+    /// A URL cannot hold the progress of more partitions.
+    private static let maxPartitions = 700
+
+    let query: Query
+    let topic: TopicInfo
+
+    var filter: RecordFilter {
+        RecordFilter(key: query.untrimmed("key"), text: query.untrimmed("text"), header: query["header"])
+    }
+
+    var hasFilters: Bool { ["key", "text", "header", "from", "to", "partition"].contains { !query[$0].isEmpty } }
+
+    /// The number of results still needed to fill the page.
+    var wanted: Int { min(RecordQuery.pageSize, max(1, query.number("want") ?? RecordQuery.pageSize)) }
+
+    /// The number of offsets already searched. Clamped because it comes from the URL and sums must not overflow.
+    var searched: Int64 { min(max(0, Int64(query["searched"]) ?? 0), 1 << 60) }
+
+    /// The numbers of the partitions to search.
+    private func partitions() throws -> [Int32] {
+        let all = topic.partitions.map(\.partition)
+        guard !query["partition"].isEmpty else {
+            guard all.count <= RecordQuery.maxPartitions else {
+                throw PageError(
+                    "This topic has \(all.count) partitions, and a search looks at \(RecordQuery.maxPartitions) at most. Name one."
+                )
+            }
+            return all
+        }
+        guard let number = Int32(query["partition"]), all.contains(number) else {
+            throw PageError(
+                "The topic has no partition “\(query["partition"])”. It has the partitions 0 to \(all.count - 1).")
+        }
+        return [number]
+    }
+
+    private func time(_ name: String) throws -> Timestamp? {
+        let text = query[name]
+        guard !text.isEmpty else { return nil }
+        guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
+            throw PageError("“\(text)” is no time. Write -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
+        }
+        return time
+    }
+
+    /// Restores the search at its current position. Result keys and values are truncated to `maxFieldBytes` bytes.
+    func search(_ userSession: UserSession, maxFieldBytes: Int = 2048) throws -> RecordSearch {
+        let partitions = try partitions().map { TopicPartition(topic.name, $0) }
+        var bounds = try userSession.bounds(of: partitions)
+        if let from = try time("from") {
+            for found in try userSession.offsets(partitions.map { ($0, .time(from)) }) {
+                guard let end = bounds[found.partition]?.end else { continue }
+                bounds[found.partition]?.start = found.offset < .zero ? end : found.offset
+            }
+        }
+        if let to = try time("to") {
+            for found in try userSession.offsets(
+                partitions.map { ($0, .time(Timestamp(milliseconds: to.milliseconds + 1))) })
+            where found.offset >= .zero {
+                bounds[found.partition]?.end = found.offset
+            }
+        }
+        let reached = reached
+        let remainingRanges = bounds.sorted { $0.key < $1.key }.compactMap {
+            partition, bounds -> RecordSearch.UnsearchedRange? in
+            var end = bounds.end
+            if let reached {
+                guard let before = reached[partition.partition] else { return nil }
+                end = min(end, before)
+            }
+            return RecordSearch.UnsearchedRange(partition: partition.partition, start: bounds.start, end: end)
+        }
+        return RecordSearch(
+            topic: topic.name, filter: filter, unsearched: remainingRanges, maxFieldBytes: maxFieldBytes)
+    }
+
+    /// The offset down to which each partition was searched; nil at the beginning.
+    private var reached: [Int32: Offset]? {
+        guard query.has("at") else { return nil }
+        let pairs = query["at"].split(separator: ",").compactMap { pair -> (Int32, Offset)? in
+            let parts = pair.split(separator: ".")
+            guard parts.count == 2, let partition = Int32(parts[0]), let offset = Int64(parts[1], radix: 36),
+                offset >= 0
+            else {
+                return nil
+            }
+            return (partition, Offset(offset))
+        }
+        return Dictionary(pairs) { first, _ in first }
+    }
+
+    /// The query that continues `search`.
+    func continued(_ search: RecordSearch, searched: Int64, want: Int) -> Query {
+        let at = search.unsearched.map { "\($0.partition).\(String($0.end.rawValue, radix: 36))" }.joined(
+            separator: ",")
+        return query.with(("at", at), ("searched", "\(searched)"), ("want", "\(want)"), ("part", ""))
+    }
+}

@@ -1,0 +1,92 @@
+// The topic list page. Filtered, sorted and paginated on the server, so it stays fast with thousands of topics.
+
+import Basics
+import ClientCore
+import Environment
+
+enum TopicList {
+    private enum Sorting: String {
+        case name, partitions, size
+    }
+
+    static func show(_ request: PageRequest) throws -> PageResponse {
+        let query = request.query
+        let all: [TopicInfo] = try request.userSession.perform { $0.listTopics(completion: $1) }
+        let showsInternal = query.has("internal")
+        let searchTerm = query["q"].lowercased()
+        let found = all.filter {
+            (showsInternal || !$0.isInternal) && (searchTerm.isEmpty || $0.name.lowercased().contains(searchTerm))
+        }
+        let hidden = all.count { $0.isInternal }
+        let match = searchTerm.isEmpty ? "" : " with “\(searchTerm)” in the name"
+        let body: Html = """
+            <div class="title"><h1>Topics</h1><a class="button" href="new-topic">New topic</a></div>
+            \(searchForm(query, hidden: hidden))
+            <p class="count" role="status">\(DisplayFormat.count(found.count, one: "topic"))\(match)</p>
+            \(table(found, request: request).html)
+            """
+        return .page(Page(title: "Topics", section: .topics, body: body, isLive: true))
+    }
+
+    private static func searchForm(_ query: Query, hidden: Int) -> Html {
+        let sorting = query["sort"].isEmpty ? .none : FormField.hidden("sort", value: query["sort"])
+        let box = FormField.checkbox("Internal topics (\(hidden))", name: "internal", isChecked: query.has("internal"))
+        return FormField.search("Find a topic", query: query, more: "\(sorting)\(box)")
+    }
+
+    private static func table(_ found: [TopicInfo], request: PageRequest) -> Table {
+        let plain = request.query.with(("page", ""))
+        let sorting = Sorting(rawValue: request.query["sort"]) ?? .name
+        func column(_ title: String, _ own: Sorting) -> Table.Column {
+            let order: Table.Column.Order? = sorting != own ? nil : own == .name ? .ascending : .descending
+            let value = own == .name ? "" : own.rawValue
+            return Table.Column(
+                title: title, isNumber: own != .name, sortedBy: plain.with(("sort", value)), order: order)
+        }
+        var table = Table(
+            "Topics",
+            columns: [
+                column("Topic", .name), column("Partitions", .partitions), .number("Replicas"), .number("Records"),
+                .number("Last minute"), .text("Last record (UTC)"), column("Size", .size),
+            ])
+        // Fetch the sizes of all topics only when sorting by size.
+        var sizes = sorting == .size ? TopicPageStatistics.sizes(found, userSession: request.userSession) : [:]
+        var ordered = found
+        switch sorting {
+        case .name: break
+        case .partitions: ordered.sort { ($1.partitions.count, $0.name) < ($0.partitions.count, $1.name) }
+        case .size: ordered.sort { (sizes[$1.name] ?? 0, $0.name) < (sizes[$0.name] ?? 0, $1.name) }
+        }
+        let shown = Array(ordered[Paging(ordered.count, query: request.query).range])
+        if sorting != .size { sizes = TopicPageStatistics.sizes(shown, userSession: request.userSession) }
+        let statistics = TopicPageStatistics.all(shown, userSession: request.userSession)
+        table.fill(ordered, query: request.query) { topic in
+            let known = statistics[topic.name]
+            return [
+                "<a href=\"topic?name=\(query: topic.name)\">\(topic.name)</a> \(TopicBadges.html(topic))",
+                "\(topic.partitions.count)", "\(topic.partitions.map(\.replicas.count).max() ?? 0)",
+                known.map { "\(DisplayFormat.count($0.records))" } ?? "–",
+                known?.recent.map { "\(DisplayFormat.count($0))" } ?? "–",
+                known?.last.map { DisplayFormat.time($0, withZone: false) } ?? "–",
+                sizes[topic.name].map { "\(DisplayFormat.bytes($0))" } ?? "–",
+            ]
+        }
+        table.emptyMessage =
+            request.query["q"].isEmpty
+            ? "There are no topics yet. <a href=\"new-topic\">Create one</a>." : "No topic has this in its name."
+        return table
+    }
+}
+
+/// Status badges shown next to a topic's name.
+enum TopicBadges {
+    static func html(_ topic: TopicInfo) -> Html {
+        let withoutLeader = topic.partitions.count { $0.leader == .none }
+        let behind = topic.partitions.count { $0.leader != .none && $0.inSync.count < $0.replicas.count }
+        return [
+            withoutLeader == 0 ? .none : Layout.badge(.bad, text: "\(withoutLeader) without a leader"),
+            behind == 0 ? .none : Layout.badge(.warning, text: "\(behind) with replicas behind"),
+            topic.isInternal ? Layout.badge(.note, text: "internal") : .none,
+        ].joined(by: " ")
+    }
+}

@@ -1,0 +1,71 @@
+// The header and tabs shared by a topic's pages.
+
+import AdminClient
+import ClientCore
+
+enum TopicPageHeader {
+    enum Tab: String, CaseIterable {
+        case records = "Records"
+        case partitions = "Partitions"
+        case groups = "Groups"
+        case delayed = "Delayed"
+        case settings = "Settings"
+        case produce = "Produce"
+        /// Only for topics that contain dead letters.
+        case deadLetters = "Dead letters"
+
+        var screen: String {
+            switch self {
+            case .records: "topic"
+            case .deadLetters: "dead-letters"
+            default: "topic-\(rawValue.lowercased())"
+            }
+        }
+    }
+
+    static func html(_ topic: TopicInfo, tab: Tab?) -> Html {
+        let links = Tab.allCases.filter { $0 != .deadLetters || tab == $0 }.map { other -> Html in
+            Layout.menuItem(
+                other.rawValue, address: "\(other.screen)?name=\(query: topic.name)", isCurrent: other == tab)
+        }
+        return """
+            \(Layout.breadcrumbs(("Topics", "topics")))
+            <div class="title"><h1>\(topic.name)</h1>\(TopicBadges.html(topic))</div>
+            <nav class="tabs" aria-label="Topic"><ul>\(links)</ul></nav>
+            """
+    }
+
+    /// Renders a tab. Authorization errors appear below the tabs so that navigation stays available.
+    static func page(
+        _ topic: TopicInfo, tab: Tab?, request: PageRequest, isLive: Bool = false, content: () throws -> Html
+    ) throws -> PageResponse {
+        var page = Page(
+            title: tab.map { "\(topic.name): \($0.rawValue)" } ?? topic.name, section: .topics, body: .none,
+            isLive: isLive)
+        do {
+            page.body = "\(html(topic, tab: tab))\(try content())"
+        } catch let error as ClientError where error.isAuthorizationFailure {
+            page.body =
+                "\(html(topic, tab: tab))\(permissionDeniedNote(topic, tab: tab, userSession: request.userSession))"
+            page.status = 403
+        }
+        return .page(page)
+    }
+
+    /// Explains which permission the user lacks and how an operator can grant it.
+    private static func permissionDeniedNote(_ topic: TopicInfo, tab: Tab?, userSession: UserSession) -> Html {
+        let (action, operation) =
+            switch tab {
+            case .records, .delayed, .deadLetters: ("read the records of", "read")
+            case .settings: ("see the settings of", "describe-configs")
+            case .produce: ("write to", "write")
+            case .partitions, .groups: ("see this of", "describe")
+            case nil: ("delete", "delete")
+            }
+        let user = userSession.name ?? "USER"
+        return """
+            \(Layout.note(.note, content: "<strong>You may not \(action) \(topic.name).</strong> Somebody who looks after the cluster can allow it:"))
+            <pre><code>\(Layout.shellLine(["martlet", "acl", "add", "--allow", user, "--operation", operation, "--topic", topic.name]))</code></pre>
+            """
+    }
+}

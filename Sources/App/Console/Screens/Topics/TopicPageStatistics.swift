@@ -1,0 +1,61 @@
+// Record statistics shown in the topic list and on a topic's page.
+
+import AdminClient
+import Basics
+import ClientCore
+import Environment
+import Reactor
+
+struct TopicPageStatistics {
+    /// Records are counted only if the page covers at most this many partitions.
+    private static let maxPartitions = 2000
+    /// The corresponding limit for timestamp lookups, which require a search on the broker.
+    private static let maxTimedPartitions = 500
+    private static let minute: Int64 = 60_000
+
+    var records: Int64 = 0
+    /// Records with a timestamp in the last minute, or nil if not queried.
+    var recent: Int64?
+    /// The latest record timestamp.
+    var last: Timestamp?
+
+    /// Statistics by topic, omitting topics that the user may not view. Empty if there are too many partitions.
+    static func all(_ topics: [TopicInfo], userSession: UserSession) -> [String: TopicPageStatistics] {
+        let partitions = topics.flatMap(\.topicPartitions)
+        guard !partitions.isEmpty, partitions.count <= maxPartitions else { return [:] }
+        let minuteAgo = Timestamp(milliseconds: SystemClock().wallClock.milliseconds - minute)
+        let counted: [OffsetSpec] = [.end, .start]
+        let all: [OffsetSpec] = [.end, .start, .time(minuteAgo), .maxTimestamp]
+        let wanted = partitions.count <= maxTimedPartitions ? all : counted
+        let found = try? userSession.offsets(partitions.with(wanted))
+        var ends: [TopicPartition: Offset] = [:]
+        var statistics: [String: TopicPageStatistics] = [:]
+        for item in found ?? [] where item.error == nil {
+            let topic = item.partition.topic
+            guard item.spec != .end else {
+                ends[item.partition] = item.offset
+                continue
+            }
+            // Responses are in request order, so the end offset comes first.
+            guard let end = ends[item.partition] else { continue }
+            switch item.spec {
+            case .start: statistics[topic, default: TopicPageStatistics()].records += max(0, end - item.offset)
+            case .time:
+                // The offset is negative if no record is that recent.
+                let count = item.offset < .zero ? 0 : max(0, end - item.offset)
+                statistics[topic, default: TopicPageStatistics()].recent = (statistics[topic]?.recent ?? 0) + count
+            case .maxTimestamp where item.timestamp.milliseconds >= 0:
+                statistics[topic, default: TopicPageStatistics()].last = max(
+                    statistics[topic]?.last ?? item.timestamp, item.timestamp)
+            default: continue
+            }
+        }
+        return statistics
+    }
+
+    /// The bytes on the leaders by topic.
+    static func sizes(_ topics: [TopicInfo], userSession: UserSession) -> [String: Int64] {
+        let bytes: [ReplicaSize] = userSession.call(within: .seconds(3)) { $0.sizes(of: topics, completion: $1) }
+        return Dictionary(bytes.map { ($0.partition.topic, $0.bytes) }, uniquingKeysWith: +)
+    }
+}

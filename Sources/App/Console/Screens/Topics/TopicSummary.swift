@@ -1,0 +1,43 @@
+// The summary at the top of a topic's page: size, growth and retention.
+
+import Basics
+import ClientCore
+
+enum TopicSummary {
+    static func html(_ topic: TopicInfo, userSession: UserSession) -> Html {
+        let statistics = TopicPageStatistics.all([topic], userSession: userSession)[topic.name]
+        let size = TopicPageStatistics.sizes([topic], userSession: userSession)[topic.name]
+        // Ignore errors, so that a user without access to the settings still sees the rest.
+        let settings: [ConfigEntry]? = try? userSession.perform {
+            $0.describeConfigs(.topic(topic.name), completion: $1)
+        }
+        let values = Dictionary((settings ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }
+        var details: [(name: String, value: Html)] = []
+        if let statistics {
+            details += [
+                ("Records", "\(DisplayFormat.count(statistics.records))"),
+                ("Last minute", statistics.recent.map { "\(DisplayFormat.count($0))" } ?? "–"),
+                ("Last record", statistics.last.map { DisplayFormat.time($0) } ?? "–"),
+            ]
+        }
+        if let size { details.append(("Size", "\(DisplayFormat.bytes(size))")) }
+        if let retentionSummary = retentionSummary(values) { details.append(("Kept", "\(retentionSummary)")) }
+        return Layout.definitionList(details + [("Partitions", "\(topic.partitions.count)")])
+    }
+
+    /// Describes the topic's retention and compaction policy.
+    private static func retentionSummary(_ settings: [String: String]) -> String? {
+        guard let policy = settings["cleanup.policy"], let time = settings["retention.ms"].flatMap({ Int64($0) }) else {
+            return nil
+        }
+        let newest = policy.contains("compact") ? "the newest of each key" : ""
+        guard policy.contains("delete") else { return newest.isEmpty ? "for ever" : newest }
+        let bytes = settings["retention.bytes"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
+        let limits = [
+            time < 0 ? nil : DisplayFormat.span(.milliseconds(time)),
+            bytes.map { "\(DisplayFormat.bytes($0)) a partition" },
+        ]
+        let text = limits.compactMap(\.self).joined(separator: ", at most ")
+        return [newest, text.isEmpty ? "for ever" : text].filter { !$0.isEmpty }.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,35 @@
+// The login page.
+
+import HttpServerIO
+
+enum LoginForm {
+    static func response(next: String, user: String = "", rejection: String? = nil) -> HttpResponse {
+        let (nameFocus, passwordFocus): (Html, Html) = user.isEmpty ? (" autofocus", .none) : (.none, " autofocus")
+        let body: Html = """
+            <div class="alone">
+            <h1>Martlet</h1>
+            \(rejection.map { Layout.note(.bad, content: "\($0)") } ?? .none)
+            <form method="post" action="login" class="stacked">
+            <input type="hidden" name="next" value="\(next)">
+            <label for="user">Name</label>
+            <input id="user" name="user" value="\(user)" autocomplete="username" autocapitalize="none" spellcheck="false" required\(nameFocus)>
+            <label for="password">Password</label>
+            <input id="password" name="password" type="password" autocomplete="current-password" required\(passwordFocus)>
+            <button>Log in</button>
+            </form>
+            <p class="hint">As with any client of this cluster: the name and the password that the broker knows.</p>
+            </div>
+            """
+        return ConsoleResponse.html(
+            Layout.document(Page(title: "Log in", body: body), for: nil), status: rejection == nil ? 200 : 403)
+    }
+
+    /// The post-login redirect target, restricted to console pages to prevent open redirects.
+    static func address(after next: String) -> String {
+        let screen = next.prefix { $0 != "?" }
+        let isConsolePage =
+            !screen.isEmpty
+            && screen.utf8.allSatisfy { $0 >= UInt8(ascii: "a") && $0 <= UInt8(ascii: "z") || $0 == UInt8(ascii: "-") }
+        return isConsolePage && next.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) ? next : "./"
+    }
+}

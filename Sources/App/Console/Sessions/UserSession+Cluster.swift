@@ -1,0 +1,17 @@
+// Requests to the cluster that several screens need.
+
+import Basics
+import ClientCore
+import KafkaProtocol
+
+extension UserSession {
+    func topic(_ name: String) throws -> TopicInfo {
+        guard !name.isEmpty else { throw PageError("The address of this page lacks the name of a topic.", status: 404) }
+        let found: [TopicInfo] = try perform { $0.describeTopics([name], completion: $1) }
+        guard let topic = found.first, !topic.error.isError else {
+            let code = found.first?.error ?? .unknownTopicOrPartition
+            throw ClientError.refused(code, "topic '\(name)': \(code.message)")
+        }
+        return topic
+    }
+}

@@ -1,0 +1,207 @@
+// The node's HTTP listeners. The admin listener serves metrics and health checks, the management listener serves the
+// RabbitMQ API, and both serve the console. They run from before log loading until the process exits.
+
+import Basics
+package import Broker
+package import Configuration
+import Console
+package import Environment
+import HttpServerIO
+import Listeners
+package import Log
+package import MetadataService
+import Monitoring
+import Synchronization
+
+/// The node of this process; nil while its logs are being opened.
+private final class SharedBroker: Sendable {
+    let value = Mutex<Broker?>(nil)
+}
+
+/// Thread-safe.
+package final class AdminServer: Sendable {
+    /// A request for metrics fails after this time if an event loop does not respond. Prometheus waits 10 seconds.
+    private static let metricsTimeout: Duration = .seconds(5)
+
+    private let environment: Environment
+    private let configuration: NodeConfiguration
+    private let hosts: HostHeaderAllowlist
+    private let progress: RecoveryProgress
+    private let watch: LoopLivenessCheck
+    private let broker = SharedBroker()
+    private let console: Console
+    private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
+
+    private init(_ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress) {
+        self.environment = environment
+        self.progress = progress
+        configuration = node
+        hosts = HostHeaderAllowlist(node)
+        watch = LoopLivenessCheck(environment)
+        let shared = broker
+        let clock = environment.clock
+        console = Console { () throws(ConsoleUnavailable) in
+            try ConsoleEndpoint(node, broker: shared.value.withLock(\.self))
+        } measure: { activity in
+            shared.value.withLock(\.self)?.collectMetrics {
+                activity.add(MetricTable.families($0), at: clock.wallClock)
+            }
+        } managementAccount: { user, password, login in
+            ManagementHttpHandler.account(user: user, password: password, login: login) {
+                shared.value.withLock(\.self)?.amqp
+            }
+        }
+    }
+
+    /// Opens the listeners of `node`. A default one whose port is in use is left out.
+    package static func start(
+        _ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress, logger: Logger
+    ) throws(StartFailure) -> AdminServer {
+        let admin = AdminServer(node, environment: environment, progress: progress)
+        if let listener = node.adminListener {
+            let key = (NodeConfiguration.adminListenerKey, isNeeded: node.isAdminListenerConfigured)
+            try admin.open(
+                listener, as: .admin, key: key, for: "metrics and health", limits: HttpLimits(), logger: logger
+            ) {
+                admin.handle($0, at: listener)
+            }
+        }
+        if let listener = node.managementListener {
+            let key = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
+            try admin.open(
+                listener, as: .management, key: key, for: "RabbitMQ's management API",
+                limits: ManagementHttpHandler.limits, logger: logger
+            ) {
+                admin.handleManagement($0, at: listener)
+            }
+        }
+        return admin
+    }
+
+    private func open(
+        _ listener: Listener, as service: OpenPort.Service, key: (name: String, isNeeded: Bool), for purpose: String,
+        limits: HttpLimits, logger: Logger,
+        handler: @escaping HttpServer.Handler
+    ) throws(StartFailure) {
+        let wanted = SocketAddress(host: listener.host, port: listener.port)
+        do throws(NetworkError) {
+            let server = try HttpServer(wanted, limits: limits, handler: handler)
+            servers.withLock { $0.append((server, OpenPort(service, listener: listener, address: server.address))) }
+            let address = "http://\(server.address)"
+            let hasConsole = configuration.servesConsole(at: listener)
+            logger.info(
+                "broker", message: "serves \(purpose)",
+                fields: [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
+        } catch {
+            guard !key.isNeeded, error.kind == .addressInUse else {
+                throw .network("http://\(wanted) (\(key.name))", error)
+            }
+            logger.info(
+                "broker", message: "runs without \(purpose) by HTTP, since another process uses the port",
+                fields: [("address", "http://\(wanted)"), ("set", key.name)])
+        }
+    }
+
+    /// Begins to serve metrics, readiness and the console of `broker`, which has opened its logs.
+    package func attach(_ broker: Broker) {
+        for (_, port) in servers.withLock(\.self) { broker.register(port) }
+        self.broker.value.withLock { $0 = broker }
+    }
+
+    /// Ends the listeners, and waits for the end of their threads.
+    package func stop() { for (server, _) in servers.withLock(\.self) { server.stop() } }
+
+    // MARK: Requests
+
+    /// Handles console requests and requests with an unrecognized Host header. Returns false for all others.
+    private func handlePage(_ exchange: HttpExchange, at listener: Listener, isManagementPort: Bool) -> Bool {
+        guard hosts.accept(exchange.request.headers["host"]) else {
+            let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
+            exchange.respond(HttpResponse(status: 403, text: text))
+            return true
+        }
+        guard Console.serves(exchange.request.path), configuration["martlet.console"] != "off" else { return false }
+        console.handle(
+            exchange, isManagementPort: isManagementPort,
+            closed: configuration.consoleRejection(at: listener).map { ConsoleUnavailable($0) })
+        return true
+    }
+
+    private func handleManagement(_ exchange: HttpExchange, at listener: Listener) {
+        guard !ManagementHttpHandler.serves(exchange.request.path) else {
+            let server = broker.value.withLock(\.self)?.amqp
+            return ManagementHttpHandler.handle(
+                exchange, server: server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
+        }
+        guard !handlePage(exchange, at: listener, isManagementPort: true) else { return }
+        exchange.respond(
+            HttpResponse(
+                status: 404,
+                text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
+    }
+
+    private func handle(_ exchange: HttpExchange, at listener: Listener) {
+        let request = exchange.request
+        guard !handlePage(exchange, at: listener, isManagementPort: false) else { return }
+        guard request.method == .get || request.method == .head else {
+            return exchange.respond(
+                HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
+        }
+        switch request.path {
+        case "/metrics": sendMetrics(exchange, families: MetricTable.families)
+        case "/metrics/kafka": sendMetrics(exchange, families: KafkaMetricTable.families)
+        case "/metrics/rabbitmq": sendMetrics(exchange, families: RabbitMetricTable.families)
+        case "/healthz/live": watch.check(exchange)
+        case "/healthz/started": exchange.respond(started)
+        case "/healthz/ready": sendReadiness(exchange)
+        default:
+            let text =
+                "There is nothing here. Try /console, /metrics, /metrics/kafka, /metrics/rabbitmq, /healthz/live, /healthz/ready or"
+                + " /healthz/started."
+            exchange.respond(HttpResponse(status: 404, text: text))
+        }
+    }
+
+    private var started: HttpResponse {
+        guard broker.value.withLock(\.self) == nil else { return HttpResponse(status: 200, text: "started") }
+        return HttpResponse(status: 503, text: openingLogs)
+    }
+
+    private var openingLogs: String {
+        "the node opens its logs: \(progress.logsLeft) logs are left, and \(progress.segmentsLeft) segments of those in work"
+    }
+
+    private func sendReadiness(_ exchange: HttpExchange) {
+        guard let broker = broker.value.withLock(\.self) else {
+            return exchange.respond(HttpResponse(status: 503, text: openingLogs))
+        }
+        exchange.respond(after: LoopLivenessCheck.responseTime) {
+            HttpResponse(status: 503, text: "an event loop does not respond")
+        }
+        let waiting = Confined(exchange, to: exchange.server)
+        broker.checkReadiness { problem in
+            waiting.confinement.post {
+                let text = ([problem ?? "ready"] + broker.warnings.map { "warning: \($0)" }).joined(separator: "\n")
+                waiting.value.respond(HttpResponse(status: problem == nil ? 200 : 503, text: text))
+            }
+        }
+    }
+
+    private func sendMetrics(_ exchange: HttpExchange, families: @escaping @Sendable (NodeSample) -> [MetricFamily]) {
+        guard let broker = broker.value.withLock(\.self) else {
+            return exchange.respond(HttpResponse(status: 503, text: openingLogs))
+        }
+        exchange.respond(after: AdminServer.metricsTimeout) {
+            HttpResponse(status: 503, text: "an event loop does not respond")
+        }
+        let waiting = Confined(exchange, to: exchange.server)
+        let request = exchange.request
+        broker.collectMetrics { [console, environment] sample in
+            let found = families(sample)
+            // So the charts of the console have values from before the first visit, if something collects the metrics.
+            if request.path == "/metrics" { console.activity.add(found, at: environment.clock.wallClock) }
+            let response = MetricsPage.response(found, to: request)
+            waiting.confinement.post { waiting.value.respond(response) }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+// `martlet bench produce|consume`: measures throughput and latency. It prints the progress, and the percentiles at the
+// end.
+
+import Basics
+import ClientCore
+package import CommandKit
+import Environment
+import Reactor
+import Records
+
+package enum BenchCommand {
+    package static let spec = CommandSpec(
+        name: "bench", aliases: ["perf"], summary: "Measure how fast records can be written and read.",
+        subcommands: [produce, consume])
+
+    private static let produce = CommandSpec(
+        name: "produce", summary: "Write random records, and measure the time until each is stored.",
+        arguments: "TOPIC",
+        details: """
+            The records stay in the topic. The last line is that of kafka-producer-perf-test. Times count from the moment in which the
+            command has a record until the broker has confirmed it; without --throughput, most of it is waiting for the records before.
+            """,
+        options: [
+            OptionSpec("-n", "--num-records", value: "N", help: "Number of records. Default: 1000000."),
+            OptionSpec("--size", "--record-size", value: "BYTES", help: "Size of each value. Default: 100."),
+            OptionSpec("--throughput", value: "N", help: "Records per second. Default: as many as possible."),
+            OptionSpec(
+                "--acks", value: "ACKS", choices: ["0", "1", "all"], help: "Acknowledgements: 0, 1 or all (default)."),
+            CommandSpec.compressionOption,
+            OptionSpec("--batch-size", value: "BYTES", help: "Limit of a batch before compression. Default: 524288."),
+            OptionSpec("--linger", value: "TIME", help: "Time that a batch waits for more records. Default: 5ms."),
+        ],
+        examples: [
+            ("martlet bench produce test", "write a million records of 100 bytes"),
+            ("martlet bench produce test --size 1000 --throughput 5000 -n 50000", "times at a steady pace"),
+        ],
+        run: { try ProduceBench($0).run() })
+
+    private static let consume = CommandSpec(
+        name: "consume", summary: "Read a topic from its start, and measure the time of each fetch.",
+        arguments: "TOPIC",
+        options: [
+            OptionSpec("-n", "--messages", value: "N", help: "Stop after N records. Default: at the present end."),
+            OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Limit of a fetch response. Default: 33554432."),
+        ],
+        examples: [("martlet bench consume test", "read all records of a topic")],
+        run: { try ConsumeBench($0).run() })
+
+    /// Returns a text such as `0.42 ms`.
+    static func text(_ duration: Duration) -> String {
+        let hundredths = max(0, duration.wholeNanoseconds) / 10_000
+        let rest = hundredths % 100
+        return "\(hundredths / 100).\(rest < 10 ? "0" : "")\(rest) ms"
+    }
+
+    static func percentiles(_ times: BenchLatencyHistogram) -> String {
+        let named = [(0.5, "50th"), (0.95, "95th"), (0.99, "99th"), (0.999, "99.9th")]
+        return named.map { "\(text(times.percentile($0.0))) \($0.1)" }.joined(separator: ", ")
+    }
+
+    /// Returns a text such as `120000 records sent, 60012 records/sec (5.72 MB/sec)`.
+    static func rate(_ records: Int, bytes: Int, verb: String, in time: Duration) -> String {
+        let milliseconds = max(1, Int(time.wholeMilliseconds))
+        let hundredths = bytes * 100 / milliseconds * 1000 / (1 << 20)
+        let rest = hundredths % 100
+        return "\(records) records \(verb), \(records * 1000 / milliseconds) records/sec"
+            + " (\(hundredths / 100).\(rest < 10 ? "0" : "")\(rest) MB/sec)"
+    }
+}

@@ -1,0 +1,75 @@
+// A run of `martlet bench consume`: it fetches from all partitions, one fetch after the other, and counts the records
+// by the headers of their batches.
+
+import Basics
+import Bytes
+import ClientCore
+import CommandKit
+import Environment
+import Reactor
+
+struct ConsumeBench {
+    private let session: Session
+    private let topic: String
+    private let maxCount: Int
+    private let maxBytes: Int
+
+    init(_ arguments: Arguments) throws {
+        topic = try arguments.only("TOPIC")
+        maxCount = try arguments.int("-n", in: 1...Int.max) ?? .max
+        maxBytes = try arguments.int("--fetch-max-bytes", in: 1...(1 << 30)) ?? 32 << 20
+        session = try Session(arguments)
+    }
+
+    func run() throws {
+        let partitions = try session.admin { $0.topic(topic, completion: $1) }.topicPartitions
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([.start, .end])) }
+        var positions = [(partition: TopicPartition, offset: Offset)]()
+        var ends: [TopicPartition: Offset] = [:]
+        for partition in partitions {
+            guard let start = offsets[partition]?[.start], let end = offsets[partition]?[.end], start < end else {
+                continue
+            }
+            positions.append((partition, start))
+            ends[partition] = end
+        }
+        try read(positions, until: ends)
+    }
+
+    private func read(_ starts: [(partition: TopicPartition, offset: Offset)], until ends: [TopicPartition: Offset])
+        throws
+    {
+        let clock = SystemClock()
+        let start = clock.now
+        var positions = starts
+        var records = 0
+        var bytes = 0
+        var times = BenchLatencyHistogram()
+        var shownAt = start
+        while !positions.isEmpty, records < maxCount {
+            let wanted = positions
+            let limit = maxBytes
+            let begin = clock.now
+            let fetched: [FetchedRecords] = try session.admin {
+                $0.fetchRecords(wanted, maxBytes: limit, completion: $1)
+            }
+            times.add(clock.now - begin)
+            for part in fetched where part.next > part.from {
+                records += part.recordCount
+                bytes += part.batches.count
+                // Move partitions that returned records to the end of the next fetch, so no partition starves.
+                positions.removeAll { $0.partition == part.partition }
+                if part.next < ends[part.partition] ?? .zero { positions.append((part.partition, part.next)) }
+            }
+            guard fetched.contains(where: { $0.next > $0.from }) else {
+                throw Failure("the broker returns no records below the end of \(topic)")
+            }
+            if clock.now - shownAt >= .seconds(1) {
+                shownAt = clock.now
+                session.printDiagnostic(BenchCommand.rate(records, bytes: bytes, verb: "read", in: shownAt - start))
+            }
+        }
+        let rate = BenchCommand.rate(records, bytes: bytes, verb: "read", in: clock.now - start)
+        try TextTable.printText("\(rate), \(times.count) fetches: \(BenchCommand.percentiles(times)).\n")
+    }
+}

@@ -1,0 +1,336 @@
+// `martlet consume TOPIC`: follows a topic or prints a range of records.
+//
+// The event loop fetches; the main thread decompresses, formats and writes the records, and then releases their memory.
+// The command computes the end offsets at the start. So `-e` stops at the end of that moment, even if producers keep
+// writing.
+
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+import Records
+
+package enum ConsumeCommand {
+    package static let spec = CommandSpec(
+        name: "consume", summary: "Read records from topics.", arguments: "TOPIC…",
+        details: """
+            Prints one value per line and follows the topic from its end. Offsets:
+              start, end, N       the first record, new records, offset N
+              +N, -N              N after the start or before the end of each partition
+              :end, N:M, A:B      up to the current end; from A up to, but not including, B
+              @TIME, @-1h, @A:@B  by time: RFC 3339, seconds or milliseconds, or a duration ago; also s@MS and e@MS
+            A range never goes beyond the current end.
+            Format: %t topic, %p partition, %o offset, %T milliseconds since 1970, %D the same as a date, %k key, %s value,
+            %h headers, %K and %S the sizes of key and value (-1 for null), %% \\n \\t \\r \\0 \\xHH. As in rpk, %v{hex} and
+            %v{base64} encode the bytes, also with %k and %t, and %d{strftime[%F %T]} formats the time in UTC.
+            On a terminal, control characters appear as escapes such as \\u{1b}; files and pipes get the original bytes.
+            With -g, reading begins at the committed offsets of the group. Without a committed offset it begins at the end, or with
+            --from-beginning or -e at the start. Properties (-X): session.timeout.ms, heartbeat.interval.ms,
+            max.poll.interval.ms, auto.commit.interval.ms, enable.auto.commit, auto.offset.reset, group.protocol,
+            group.instance.id, group.remote.assignor, partition.assignment.strategy.
+            """,
+        options: options,
+        examples: [
+            ("martlet consume logs", "follow a topic"),
+            ("martlet consume logs --offset start -e > copy.txt", "print all records and stop"),
+            (
+                "martlet consume logs --offset -10 -e -f '%p:%o %k=%s\\n'",
+                "print the last ten records of each partition"
+            ),
+            ("martlet consume logs --offset @-1h -o json", "print the records since one hour ago as JSON"),
+            ("martlet consume logs -p 3 --offset 100:200", "print the offsets 100 to 199 of partition 3"),
+            ("martlet consume logs -g readers", "read as a member of a group and commit the printed records"),
+            (
+                "martlet consume -g readers '^logs-.*' --group-protocol consumer",
+                "read all topics that match a regular expression"
+            ),
+        ],
+        run: run)
+
+    @Sendable static func run(_ arguments: Arguments) throws {
+        try arguments.value("-g") == nil ? ConsumeJob(arguments).run() : GroupConsumeJob(arguments).run()
+    }
+
+    private static let options = [
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "A topic, like the argument. May be repeated."),
+        OptionSpec(
+            "--offset", value: "OFFSET", help: "Begin at this offset, or print a range; see above. Default: end."),
+        OptionSpec("--from-beginning", "Same as --offset start."),
+        OptionSpec(
+            "-p", "--partition", "--partitions", value: "N,…", help: "Read only these partitions. May be repeated."),
+        OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", help: "Stop after N records."),
+        OptionSpec("-e", "--exit-eof", "Stop at the current end. Begins at the start unless --offset is given."),
+        OptionSpec(
+            "--until", value: "OFFSET", help: "Stop before this offset or @TIME, but at the current end at the latest."),
+        OptionSpec(
+            "-f", "--format", value: "FORMAT", help: "Print each record with this template, or as json. Default: %s\\n."
+        ),
+        OptionSpec("-K", "--key-separator", value: "SEP", help: "Print the key and SEP before each value."),
+        OptionSpec("-D", "--delimiter", value: "TEXT", help: "Print this text after each record. Default: \\n."),
+        OptionSpec("-Z", "--print-null", "Print null as NULL."),
+        OptionSpec("-C", "-u", "No effect. Accepted for command lines of kcat."),
+        OptionSpec(
+            "-o", "--output", value: "FORMAT", choices: ["table", "json"],
+            help: "json prints one object per line. Also accepts the offsets of kcat."),
+        OptionSpec("-J", "--json", "Same as -o json."),
+        OptionSpec("--idle", "--timeout-ms", value: "TIME", help: "Stop when no record has arrived for this time."),
+        OptionSpec(
+            "--formatter-property", "--consumer-property", value: "KEY=VALUE",
+            help: "Same as -X, with the names of Kafka's console consumer."),
+        OptionSpec("--raw", "Write control characters to a terminal without escapes."),
+        OptionSpec("-g", "-G", "--group", value: "GROUP", help: "Read as a member of this group."),
+        OptionSpec(
+            "--group-protocol", value: "PROTOCOL", choices: ["classic", "consumer"],
+            help: "Group protocol: classic (default) or consumer (KIP-848)."),
+        OptionSpec(
+            "--instance-id", value: "NAME", help: "Join as a static member, which can restart without a rebalance."),
+        OptionSpec(
+            "--assignor", value: "NAME,…",
+            help: "Assignors in order of preference: range, roundrobin, cooperative-sticky."),
+        OptionSpec("--no-commit", "Do not commit offsets."),
+        OptionSpec(
+            "--isolation", "--isolation-level", value: "LEVEL", choices: ["read_uncommitted", "read_committed"],
+            help: "Isolation level: read_uncommitted (default) or read_committed."),
+        OptionSpec("--read-committed", "Same as --isolation read_committed."),
+        OptionSpec("--fetch-max-bytes", value: "BYTES", help: "Limit of a fetch response. Default: 33554432."),
+        OptionSpec(
+            "--out-of-range", value: "POLICY", choices: ["fail", "nearest", "earliest", "latest"],
+            help: "Reaction to an offset that the log does not have. Default: fail."),
+    ]
+}
+
+/// A run of `martlet consume` without a group.
+private final class ConsumeJob {
+    private enum Event: Sendable {
+        case consumer(Consumer.Event)
+        /// The time of `--idle` may have passed without a record.
+        case idle
+    }
+
+    private let arguments: Arguments
+    private let topics: [String]
+    private let range: OffsetExpression
+    private let count: Int?
+    private let printer: RecordPrinter
+    private let settings: ConsumerSettings
+    private let session: Session
+    private let events = BlockingQueue<Event, Never>()
+    private var stopOffsets: [TopicPartition: Offset] = [:]
+    private var unfinished: Set<TopicPartition> = []
+    private var printed = 0
+    private var hasPrintedWaiting = false
+    private var idle: IdleTimer?
+
+    init(_ arguments: Arguments) throws {
+        self.arguments = arguments
+        topics = try arguments.names(or: "-t")
+        count = try arguments.int("-n", in: 1...Int.max)
+        printer = RecordPrinter(try arguments.recordFormat(), isJson: arguments.printsJson)
+        range = try arguments.offsets(SystemClock().wallClock)
+        settings = try arguments.consumerSettings()
+        session = try Session(arguments)
+    }
+
+    func run() throws {
+        let partitions = try topics.flatMap(partitions)
+        let starts = try resolve(partitions)
+        begin(starts)
+        idle = try arguments.duration("--idle").map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) }
+        }
+        while !unfinished.isEmpty {
+            for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
+            try printer.output.flush()
+        }
+        try printer.output.flush()
+    }
+
+    // MARK: Start
+
+    private func partitions(of name: String) throws -> [TopicPartition] {
+        let info = try session.existingTopic(name)
+        let wanted = arguments.all("-p").flatMap { $0.split(separator: ",") }
+        guard !wanted.isEmpty else { return info.topicPartitions }
+        return try wanted.map { text in
+            guard let number = Int32(text) else {
+                throw UsageError(description: "-p \(text): expected a partition number")
+            }
+            guard info[number] != nil else {
+                throw Failure("topic '\(name.printable)' has no partition \(number)", code: .notFound)
+            }
+            return TopicPartition(name, number)
+        }
+    }
+
+    /// Returns the first offset of each partition, and fills `stopOffsets` and `unfinished`.
+    private func resolve(_ partitions: [TopicPartition]) throws -> [(TopicPartition, Offset)] {
+        let positions = [range.from] + (range.to.map { [$0] } ?? [])
+        let specs = partitions.with([.start, .end] + positions.compactMap(\.spec))
+        let offsets = try Failure.wrapping {
+            try session.offsetsByPartition(specs, readsCommitted: settings.readsCommitted)
+        }
+        return partitions.map { partition in
+            let known = offsets[partition] ?? [:]
+            // An offset of -1 means that the broker knows none.
+            let first = max(.zero, known[.start] ?? .zero)
+            let end = max(.zero, known[.end] ?? .zero)
+            func offset(_ position: OffsetPosition) -> Offset {
+                position.offset(start: first, end: end, found: position.spec.flatMap { known[$0] } ?? .none)
+            }
+            let start = offset(range.from)
+            if let to = range.to {
+                let stop = min(offset(to), end)
+                stopOffsets[partition] = stop
+                // If the start is beyond the end, `--out-of-range` decides.
+                if start < stop || start > end { unfinished.insert(partition) }
+            } else {
+                unfinished.insert(partition)
+            }
+            return (partition, start)
+        }
+    }
+
+    private func begin(_ starts: [(TopicPartition, Offset)]) {
+        let wanted = starts.filter { unfinished.contains($0.0) }.map { partition, start in
+            // With a stop below the start the consumer would not fetch, and would not detect the offset that is out of
+            // range.
+            (partition, start, stopOffsets[partition].flatMap { start < $0 ? $0 : nil })
+        }
+        consumer = session.make { [settings, events] client in
+            let consumer = Consumer(client, settings: settings)
+            consumer.onEvent = { events.put(.consumer($0)) }
+            for (partition, offset, stop) in wanted { consumer.assign(partition, from: offset, stop: stop) }
+            return consumer
+        }
+    }
+
+    private var consumer: Confined<Consumer>?
+
+    // MARK: Records
+
+    /// Handles an event. Returns true when enough records are printed.
+    private func handle(_ event: Event) throws -> Bool {
+        switch event {
+        case .idle: return idle?.hasExpired() ?? false
+        case .consumer(.records(let records)):
+            idle?.recordArrived()
+            let reachedLimit = try print(records)
+            let consumer = consumer
+            session.loop.post { consumer?.value.release(records) }
+            if let stop = stopOffsets[records.partition], records.next >= stop { unfinished.remove(records.partition) }
+            return reachedLimit
+        case .consumer(.end(let partition, _)):
+            if stopOffsets[partition] != nil { unfinished.remove(partition) } else { printWaiting() }
+        case .consumer(.reset(let partition, let from, let to)):
+            session.printDiagnostic("martlet consume: \(partition) has no offset \(from); continuing at \(to)")
+            if let stop = stopOffsets[partition], to >= stop { unfinished.remove(partition) }
+        case .consumer(.failed(_, let error)):
+            try printer.output.flush()
+            throw Failure(error)
+        }
+        return false
+    }
+
+    /// Tells a person at a terminal why there is no output.
+    private func printWaiting() {
+        guard printed == 0, !hasPrintedWaiting, StandardStream.error.isTerminal else { return }
+        hasPrintedWaiting = true
+        session.printDiagnostic(
+            "waiting for new records" + (range.from == .end ? "; --offset start reads from the beginning" : ""))
+    }
+
+    private func print(_ records: FetchedRecords) throws -> Bool {
+        var walk = FetchedRecordIterator(records)
+        let stop = stopOffsets[records.partition] ?? Offset(.max)
+        do {
+            while let record = try walk.next() {
+                guard record.offset < stop else { break }
+                try printer.print(record, of: records.partition)
+                printed += 1
+                if let count, printed >= count { return true }
+            }
+        } catch let error as FetchedRecordsError {
+            try printer.output.flush()
+            throw Failure("\(error)")
+        }
+        return false
+    }
+}
+
+extension Arguments {
+    /// The `-o` values that are output formats. Any other value is an offset, as in kcat.
+    private var outputs: [String] { all("-o").filter(["table", "json", "ndjson"].contains) }
+
+    fileprivate var printsJson: Bool { has("-J") || outputs.last.map { $0 != "table" } ?? false }
+
+    /// Returns the format from `-f`, from the properties of Kafka's console consumer, or from the options of kcat.
+    package func recordFormat() throws -> RecordFormat {
+        let console = value("-f") == nil ? try RecordFormat(console: properties()) : nil
+        var format: RecordFormat
+        if let console {
+            format = console
+        } else if let text = value("-f") {
+            format = try RecordFormat(text)
+            // A word without a field, such as `yaml` or `base64`, is another tool's format name. As a template it would
+            // discard the records that the command acknowledges or commits.
+            let isDestructive = path != ["consume"] || has("-g")
+            if isDestructive, !text.contains("%"), text.count(where: \.isLetter) >= 3 {
+                throw UsageError(description: "--format \(text): expected json, or a template such as '%k %s\\n'")
+            }
+        } else {
+            format = try RecordFormat(keySeparator: value("-K"), end: value("-D") ?? "\n")
+        }
+        if has("-Z") { format.null = "NULL" }
+        format.isForTerminal = StandardStream.output.isTerminal && !has("--raw")
+        return format
+    }
+
+    /// Returns the given offset or range. As in kcat, `-o s@MS -o e@MS` is one range.
+    private func givenOffsets() throws(UsageError) -> String? {
+        let given = all("--offset") + all("-o").filter { !outputs.contains($0) }
+        guard given.count > 1 else { return given.first }
+        guard given.count == 2, let from = given.first(where: { $0.hasPrefix("s@") }),
+            let to = given.first(where: { $0.hasPrefix("e@") })
+        else { throw UsageError(description: "\(given.joined(separator: " and ")): expected one offset or range") }
+        return "\(from.dropFirst()):\(to.dropFirst())"
+    }
+
+    fileprivate func offsets(_ now: Timestamp) throws(UsageError) -> OffsetExpression {
+        let text = try givenOffsets() ?? (has("--from-beginning") || has("-e") ? "start" : "end")
+        guard var range = OffsetExpression(text, now: now) else {
+            throw UsageError(description: "'\(text)': expected an offset or a range, see martlet consume --help")
+        }
+        if has("-e"), range.to == nil { range.to = .end }
+        if let text = value("--until") {
+            guard let position = OffsetPosition(text, now: now) else {
+                throw UsageError(description: "--until \(text): expected an offset or @TIME")
+            }
+            range.to = position
+        }
+        return range
+    }
+
+    func consumerSettings() throws -> ConsumerSettings {
+        var settings = ConsumerSettings()
+        let properties = try properties()
+        switch value("--isolation") ?? properties["isolation.level"] {
+        case nil, "read_uncommitted", "uncommitted": break
+        case "read_committed", "committed": settings.readsCommitted = true
+        case let other?:
+            throw UsageError(description: "--isolation \(other): expected read_uncommitted or read_committed")
+        }
+        if has("--read-committed") { settings.readsCommitted = true }
+        if let bytes = try int("--fetch-max-bytes", in: 1...(1 << 30)) { settings.maxFetchBytes = bytes }
+        switch value("--out-of-range") {
+        case nil, "fail": break
+        case "nearest": settings.outOfRange = .nearest
+        case "earliest": settings.outOfRange = .earliest
+        case "latest": settings.outOfRange = .latest
+        case let other?:
+            throw UsageError(description: "--out-of-range \(other): expected fail, nearest, earliest or latest")
+        }
+        return settings
+    }
+}

@@ -1,0 +1,265 @@
+// `martlet consume -g GROUP TOPIC…`: reads as a member of a group and commits the printed records.
+//
+// The command commits an offset only after it has written the record to standard output. Whenever the program ends, it
+// commits the printed records and leaves the group.
+
+import Basics
+import ClientCore
+import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+import Records
+
+/// A run of `martlet consume` with a group.
+final class GroupConsumeJob {
+    private enum Event: Sendable {
+        case consumer(GroupConsumer.Event)
+        /// The member got no partitions for `assignmentTimeout`.
+        case unassigned
+        /// The time of `--idle` may have passed without a record.
+        case idle
+        case stop
+    }
+
+    private let settings: GroupConsumerSettings
+    private let count: Int?
+    private let stopsAtEnd: Bool
+    private let printer: RecordPrinter
+    private let session: Session
+    private let events = BlockingQueue<Event, Never>()
+    private var consumer: Confined<GroupConsumer>?
+    private var unfinished: Set<TopicPartition> = []
+    private var hasAssignment = false
+    /// Time that `-e` waits for partitions while other members have all of them.
+    private static let assignmentTimeout: Duration = .seconds(5)
+    private var printed = 0
+    private var hasPrintedWaiting = false
+    private let idleLimit: Duration?
+    private var idle: IdleTimer?
+
+    init(_ arguments: Arguments) throws {
+        settings = try arguments.groupSettings()
+        count = try arguments.int("-n", in: 1...Int.max)
+        idleLimit = try arguments.duration("--idle")
+        stopsAtEnd = arguments.has("-e")
+        printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson() || arguments.has("-J"))
+        for option in ["--offset", "--until", "-p"] where arguments.value(option) != nil {
+            throw UsageError(
+                description: "\(option) cannot be combined with -g: a group begins at its committed offsets")
+        }
+        session = try Session(arguments)
+    }
+
+    func run() throws {
+        try checkGroup()
+        printer.output.onBrokenPipe = { self.close() }
+        defer { close() }
+        try begin()
+        idle = idleLimit.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
+        while true {
+            for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
+        }
+    }
+
+    /// Checks the coordinator and topics up front, because a group member would wait for them silently.
+    private func checkGroup() throws {
+        try checkTopics()
+        let group = settings.group
+        let found: Result<Void, ClientError> = session.result { $0.findCoordinator(of: group, completion: $1) }
+        guard case .failure(.refused(.coordinatorNotAvailable, let reason)) = found else {
+            return try session.value(found)
+        }
+        throw Failure(reason, code: .unreachable)
+    }
+
+    private func checkTopics() throws {
+        let names = settings.topics
+        let found: [TopicInfo] = try session.admin { $0.describeTopics(names, completion: $1) }
+        for topic in found where topic.error == .unknownTopicOrPartition {
+            do {
+                let _: TopicInfo = try session.admin { $0.topic(topic.name, completion: $1) }
+            } catch let failure as Failure where failure.code == .notFound && !stopsAtEnd {
+                session.printDiagnostic("martlet consume: \(failure); waiting until it exists")
+            }
+        }
+    }
+
+    private func begin() throws {
+        let events = events
+        consumer = session.make { [settings] client in
+            let consumer = GroupConsumer(client, settings: settings)
+            consumer.onEvent = { events.put(.consumer($0)) }
+            consumer.start()
+            return consumer
+        }
+        try session.real.onSignal { _ in events.put(.stop) }
+    }
+
+    private func close() {
+        guard let consumer else { return }
+        let loop = session.loop
+        let timeout = session.timeout
+        loop.wait { done in consumer.value.close(deadline: loop.now + timeout) { done(()) } }
+    }
+
+    /// Handles an event. Returns true if the command must end.
+    private func handle(_ event: Event) throws -> Bool {
+        switch event {
+        case .consumer(let event): try handle(event)
+        case .unassigned: !hasAssignment
+        case .idle: idle?.hasExpired() ?? false
+        case .stop: true
+        }
+    }
+
+    private func handle(_ event: GroupConsumer.Event) throws -> Bool {
+        switch event {
+        case .records(let records): return try print(records)
+        case .end(let partition, _):
+            unfinished.remove(partition)
+            if !stopsAtEnd { printWaiting() }
+        case .assigned(let begun):
+            let offsets = Dictionary(begun.map { ($0.partition, $0.offset) }) { first, _ in first }
+            unfinished.formUnion(offsets.keys)
+            if offsets.isEmpty { awaitAssignment() } else { hasAssignment = true }
+            let names = offsets.sorted { $0.key < $1.key }.map { "\("\($0.key)".printable) at \($0.value)" }
+            session.printDiagnostic(
+                "martlet consume: assigned \(names.isEmpty ? "no partitions" : names.joined(separator: ", "))")
+        case .revoked(let partitions, let isLost):
+            unfinished.subtract(partitions)
+            let names = partitions.map { "\($0)".printable }.joined(separator: ", ")
+            session.printDiagnostic("martlet consume: \(isLost ? "lost" : "revoked") \(names)")
+        case .commitFailed(let error): session.printDiagnostic("martlet consume: \(error)")
+        case .failed(let error):
+            try printer.output.flush()
+            throw Failure(error)
+        case .committed, .revoking: return false
+        }
+        return stopsAtEnd && hasAssignment && unfinished.isEmpty
+    }
+
+    /// Tells a person at a terminal why there is no output.
+    private func printWaiting() {
+        guard printed == 0, !hasPrintedWaiting, unfinished.isEmpty, StandardStream.error.isTerminal else { return }
+        hasPrintedWaiting = true
+        session.printDiagnostic("waiting for new records")
+    }
+
+    private func awaitAssignment() {
+        guard stopsAtEnd, !hasAssignment else { return }
+        let loop = session.loop
+        let events = events
+        loop.post { _ = loop.schedule(at: loop.now + GroupConsumeJob.assignmentTimeout) { events.put(.unassigned) } }
+    }
+
+    private func print(_ records: FetchedRecords) throws -> Bool {
+        let consumer = consumer
+        idle?.recordArrived()
+        // The partition was revoked: another member reads these records.
+        if records.progress?.isWithdrawn ?? false {
+            session.loop.post { consumer?.value.release(records, isFinished: false) }
+            return false
+        }
+        unfinished.insert(records.partition)
+        var walk = FetchedRecordIterator(records)
+        var last: Offset?
+        do {
+            while let record = try walk.next() {
+                try printer.print(record, of: records.partition)
+                printed += 1
+                last = record.offset
+                guard let count, printed >= count else { continue }
+                try printer.output.flush()
+                seek(records.partition, after: record.offset)
+                return true
+            }
+        } catch let error as FetchedRecordsError {
+            try printer.output.flush()
+            if let last { seek(records.partition, after: last) }
+            throw Failure("\(error)")
+        }
+        try printer.output.flush()
+        session.loop.post { consumer?.value.release(records) }
+        return false
+    }
+
+    /// Continues after `offset`, so that only the printed part of a batch is committed.
+    private func seek(_ partition: TopicPartition, after offset: Offset) {
+        let consumer = consumer
+        session.loop.post { consumer?.value.seek(partition, to: offset + 1) }
+    }
+}
+
+extension Arguments {
+    /// Returns the settings of the member from options and client properties.
+    fileprivate func groupSettings() throws -> GroupConsumerSettings {
+        let properties = try properties()
+        let names = try names(or: "-t")
+        var settings = GroupConsumerSettings(group: value("-g") ?? "", topics: names.filter { !$0.hasPrefix("^") })
+        guard !settings.group.isEmpty else { throw UsageError(description: "-g needs the name of a group") }
+        let named = value("--group-protocol") ?? properties["group.protocol"] ?? "classic"
+        guard let chosen = GroupProtocol(rawValue: named) else {
+            throw UsageError(description: "--group-protocol \(named): expected classic or consumer")
+        }
+        settings.groupProtocol = chosen
+        let patterns = names.filter { $0.hasPrefix("^") }
+        if !patterns.isEmpty {
+            guard chosen == .consumer else {
+                throw UsageError(description: "'\(patterns[0])': regular expressions need --group-protocol consumer")
+            }
+            settings.topicPattern = patterns.map { "(?:\($0))" }.joined(separator: "|")
+            if patterns.count == 1 { settings.topicPattern = patterns[0] }
+        }
+        settings.instanceId = value("--instance-id") ?? properties["group.instance.id"]
+        settings.remoteAssignor = properties["group.remote.assignor"]
+        try settings.set(assignors: value("--assignor") ?? properties["partition.assignment.strategy"])
+        try settings.set(reset: has("--from-beginning") || has("-e") ? "earliest" : properties["auto.offset.reset"])
+        try settings.set(times: properties)
+        if has("--no-commit") || properties["enable.auto.commit"] == "false" { settings.commitInterval = nil }
+        settings.fetch = try consumerSettings()
+        settings.fetch.outOfRange =
+            settings.reset == .earliest ? .earliest : settings.reset == .latest ? .latest : .fail
+        return settings
+    }
+}
+
+extension GroupConsumerSettings {
+    fileprivate mutating func set(assignors text: String?) throws(UsageError) {
+        guard let text else { return }
+        var chosen: [ClassicAssignor] = []
+        for name in text.split(separator: ",") {
+            guard let assignor = ClassicAssignor(rawValue: String(name)) else {
+                let known = ClassicAssignor.allCases.map(\.rawValue).joined(separator: ", ")
+                throw UsageError(description: "assignor '\(name)': expected one of \(known)")
+            }
+            chosen.append(assignor)
+        }
+        assignors = chosen
+    }
+
+    fileprivate mutating func set(reset text: String?) throws(UsageError) {
+        guard let text else { return }
+        guard let policy = OffsetReset(rawValue: text) else {
+            throw UsageError(description: "auto.offset.reset '\(text)': expected earliest, latest or none")
+        }
+        reset = policy
+    }
+
+    fileprivate mutating func set(times properties: [String: String]) throws(UsageError) {
+        func duration(_ name: String) throws(UsageError) -> Duration? {
+            guard let text = properties[name] else { return nil }
+            guard let milliseconds = Int64(text), milliseconds > 0 else {
+                throw UsageError(description: "\(name) '\(text)': expected milliseconds")
+            }
+            return .milliseconds(milliseconds)
+        }
+        sessionTimeout = try duration("session.timeout.ms") ?? sessionTimeout
+        heartbeatInterval = try duration("heartbeat.interval.ms") ?? heartbeatInterval
+        rebalanceTimeout = try duration("max.poll.interval.ms") ?? rebalanceTimeout
+        commitInterval = try duration("auto.commit.interval.ms") ?? commitInterval
+        guard heartbeatInterval < sessionTimeout else {
+            throw UsageError(description: "heartbeat.interval.ms must be less than session.timeout.ms")
+        }
+    }
+}

@@ -1,0 +1,95 @@
+// Parses the offsets and ranges of `martlet consume`, in the forms of kcat, rpk and Kafka's tools.
+//
+//     start beginning earliest | end latest | N        one position
+//     +N | -N                                          N after the start, N before the end
+//     :end | N:M | FROM:TO                             a range without TO
+//     @TIME | @-1h | @TIME:@TIME | s@MS | e@MS         by time; see `TimeExpression`
+
+import Basics
+import ClientCore
+
+/// A position that applies to every partition.
+enum OffsetPosition: Equatable {
+    case start
+    case end
+    case absolute(Int64)
+    case afterStart(Int64)
+    case beforeEnd(Int64)
+    case time(Timestamp)
+
+    init?(_ text: String, now: Timestamp) {
+        switch text {
+        case "start", "beginning", "earliest", "smallest", "oldest": self = .start
+        case "end", "latest", "largest", "newest": self = .end
+        case _ where text.hasPrefix("@"):
+            guard let time = TimeExpression.time(String(text.dropFirst()), now: now) else { return nil }
+            self = .time(time)
+        case _ where text.hasPrefix("+"):
+            guard let count = Int64(text.dropFirst()), count >= 0 else { return nil }
+            self = .afterStart(count)
+        case _ where text.hasPrefix("-"):
+            guard let count = Int64(text.dropFirst()), count >= 0 else { return nil }
+            self = .beforeEnd(count)
+        default:
+            guard let offset = Int64(text), offset >= 0 else { return nil }
+            self = .absolute(offset)
+        }
+    }
+
+    /// The ListOffsets query needed to resolve the position, if any.
+    var spec: OffsetSpec? {
+        switch self {
+        case .start, .afterStart: .start
+        case .end, .beforeEnd: .end
+        case .absolute: nil
+        case .time(let time): .time(time)
+        }
+    }
+
+    /// Returns the offset in a partition with this `start` and `end`. `found` is the broker's result for a time.
+    func offset(start: Offset, end: Offset, found: Offset) -> Offset {
+        switch self {
+        case .start: start
+        case .end: end
+        case .absolute(let offset): Offset(offset)
+        case .afterStart(let count): count < end - start ? start + count : end
+        case .beforeEnd(let count): max(start, end + -count)
+        case .time: found == .none ? end : found
+        }
+    }
+}
+
+/// A range of a partition. Without an end, the reader follows the partition.
+struct OffsetExpression: Equatable {
+    var from = OffsetPosition.end
+    var to: OffsetPosition?
+
+    /// Returns nil if the text is invalid.
+    init?(_ text: String, now: Timestamp) {
+        if text.hasPrefix("s@") || text.hasPrefix("e@") {
+            guard let time = TimeExpression.time(String(text.dropFirst(2)), now: now) else { return nil }
+            if text.hasPrefix("s") {
+                from = .time(time)
+            } else {
+                from = .start
+                to = .time(time)
+            }
+            return
+        }
+        if let whole = OffsetPosition(text, now: now) {
+            from = whole
+            return
+        }
+        // Times may contain colons. The separator of the range is the colon between two valid positions.
+        for colon in text.indices where text[colon] == ":" {
+            let head = String(text[..<colon])
+            let tail = String(text[text.index(after: colon)...])
+            let first = head.isEmpty ? .start : OffsetPosition(head, now: now)
+            guard let first, let second = tail.isEmpty ? .end : OffsetPosition(tail, now: now) else { continue }
+            from = first
+            to = second
+            return
+        }
+        return nil
+    }
+}

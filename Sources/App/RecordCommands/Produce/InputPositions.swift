@@ -1,0 +1,77 @@
+// Tracks the input line or file of each record. Records carry a sequential tag, which is mapped back to a location for
+// error messages.
+
+import Basics
+import ClientCore
+import CommandKit
+import Environment
+import Synchronization
+
+/// Counts the lines and files of all inputs. Any thread may call it.
+final class InputPositions: Sendable {
+    private struct Input {
+        var name: String
+        /// The tag of its first line.
+        var first: Int
+        /// If false, the whole file is one record.
+        var isLines: Bool
+    }
+
+    private struct State {
+        var inputs: [Input] = []
+        var last = 0
+    }
+
+    private let state = Mutex(State())
+
+    /// The name of the current input.
+    var name: String { state.withLock { $0.inputs.last?.name ?? "" } }
+
+    func begin(_ name: String, isLines: Bool) {
+        state.withLock { $0.inputs.append(Input(name: name, first: $0.last + 1, isLines: isLines)) }
+    }
+
+    /// Returns the tag of the first of the next `count` lines, or of the next file.
+    func add(_ count: Int = 1) -> Int {
+        state.withLock { state in
+            state.last += count
+            return state.last - count + 1
+        }
+    }
+
+    /// Runs `read`, adding the current input's name to any error.
+    func withInputName<Value>(_ read: () throws -> Value) throws -> Value {
+        do {
+            return try read()
+        } catch let error as FileError {
+            throw Failure.reading(name, error: error)
+        } catch {
+            throw Failure("\(name.printable): \(error)")
+        }
+    }
+
+    /// Returns a text such as `line 5 of sales.csv`.
+    func text(of tag: Int) -> String {
+        state.withLock { state in
+            guard let input = state.inputs.last(where: { $0.first <= tag }) else { return "the input" }
+            return (input.isLines ? "line \(tag - input.first + 1) of " : "") + input.name.printable
+        }
+    }
+
+    func text(of error: ClientError, at tag: Int?) -> String { tag.map { "\(text(of: $0)): \(error)" } ?? "\(error)" }
+
+    /// Returns how many records were stored, and the position in the input.
+    func text(of summary: ProduceSummary, isInterrupted: Bool = false) -> String {
+        guard summary.lastTag > 0 else { return "no input was read" }
+        func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }
+        guard let first = summary.firstFailed ?? (summary.failed > 0 ? 0 : nil) else {
+            let next = isInterrupted ? "; continue after it" : ""
+            return "\(count(summary.stored)) stored, up to \(text(of: summary.lastTag))\(next)"
+        }
+        let place =
+            first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", the first of them \(text(of: first))"
+        let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
+        return
+            "\(count(summary.stored)) stored, \(summary.failed) not\(place)\(reason); read up to \(text(of: summary.lastTag))"
+    }
+}

@@ -1,0 +1,291 @@
+// `martlet produce TOPIC`: makes a record from each line of standard input or of files, from each JSON line, or from
+// each file.
+//
+// The main thread reads and splits the input; the event loop batches, compresses and sends the records
+// (`ProduceFeeder`). At the end the command reports which part of the input is stored.
+
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+import Records
+
+package enum ProduceCommand {
+    package static let spec = CommandSpec(
+        name: "produce", summary: "Write records to a topic.", arguments: "TOPIC [FILE…]",
+        details: """
+            Makes a record from each line of standard input, without its line end, and from each line of files with --lines.
+            Each other file becomes one record; - is standard input. --input json reads objects with key, value, headers,
+            partition and timestamp, as `martlet consume -o json` prints them. If the topic does not exist, the broker creates
+            it if auto.create.topics.enable is true, unless -X allow.auto.create.topics=false is given. After Ctrl-C the
+            command stores the records that it has read, and prints where to continue.
+            """,
+        options: options,
+        examples: [
+            ("martlet produce logs < access.log", "write a record for each line"),
+            ("echo 'user-1:hello' | martlet produce -K : chat", "split lines into key and value at a colon"),
+            ("martlet consume a -o json -e | martlet produce b --input json", "copy records with keys and headers"),
+            ("martlet produce sales --lines sales.csv --text", "write the lines of a spreadsheet's text file"),
+            ("martlet produce images -k logo -l logo.png", "write a file as one record"),
+            (
+                "printf 'a\\nb\\n' | martlet produce t -z zstd --report '%p %o\\n'",
+                "compress, and print the position of each record"
+            ),
+            ("echo | martlet produce t -k user-1 -Z", "write a tombstone"),
+            ("martlet produce sales --lines sales.csv --transactional-id import", "write all lines of a file, or none"),
+        ],
+        run: { try ProduceJob($0).run() })
+}
+
+/// A run of `martlet produce`.
+package final class ProduceJob {
+    private let arguments: Arguments
+    /// Whether the first line of the input describes the topic.
+    private let isImport: Bool
+    private let topic: String
+    private var maker: InputRecordParser
+    /// Files that become one record each, and files whose lines become records.
+    private let files: [String]
+    private let lineFiles: [String]
+    private let delimiter: UInt8
+    private let settings: ProducerSettings
+    private let report: RecordFormat?
+    private let session: Session
+    private let positions = InputPositions()
+    private var partitionCount = 0
+    private var hasMultilineFile = false
+    /// The number of lines without the key separator, and the tag of the first one.
+    private var keyless = (count: 0, first: 0)
+
+    package init(_ arguments: Arguments, isImport: Bool = false, queue: (topic: String, batchRecords: Int)? = nil)
+        throws
+    {
+        self.arguments = arguments
+        self.isImport = isImport
+        var positional = arguments.positional
+        if let queue {
+            topic = queue.topic
+            positional.removeFirst()
+        } else if let named = arguments.value("-t") {
+            topic = named
+        } else {
+            topic = try arguments.required(0, name: "TOPIC")
+            positional.removeFirst()
+        }
+        files = isImport ? [] : positional + arguments.all("-l")
+        lineFiles = isImport ? positional : arguments.all("--lines")
+        delimiter = try arguments.delimiter()
+        maker = try arguments.recordParser()
+        if isImport { maker.readsJson = true }
+        var settings = try arguments.producerSettings()
+        settings.batchRecords = queue?.batchRecords ?? .max
+        self.settings = settings
+        report = try arguments.value("--report").map { try RecordFormat($0) }
+        session = try Session(arguments)
+    }
+
+    package func run() throws {
+        // The topic is checked before the input is read, so that a wrong name fails at once.
+        if !isImport { partitionCount = try findTopic().partitions.count }
+        let feeder = ProduceFeeder(session, topic: topic, settings: settings, report: report)
+        if settings.transactionalId != nil {
+            try feeder.beginTransactions(commitEvery: try arguments.int("--commit-every", in: 1...Int.max))
+        }
+        try handleSignals(feeder)
+        let summary: ProduceSummary
+        do {
+            summary = try feed(feeder)
+        } catch {
+            // The records before the error are stored, so that the user can correct the input and send the rest.
+            let summary = feeder.finish(isInputComplete: false)
+            if summary.read > 0 { Diagnostics.print("martlet produce: \(positions.text(of: summary))") }
+            throw error
+        }
+        guard let error = summary.error else {
+            if StandardStream.error.isTerminal, report == nil, files.isEmpty {
+                session.printDiagnostic("\(count(summary.read)) to \(topic)")
+            }
+            return
+        }
+        Diagnostics.print("martlet produce: \(positions.text(of: summary))")
+        var failure = Failure(positions.text(of: error, at: summary.firstFailed), code: Failure.code(of: error))
+        failure.cause = error
+        throw failure
+    }
+
+    private func findTopic() throws -> TopicInfo {
+        let name = topic
+        let found: Result<TopicInfo, ClientError> = session.result { $0.topic(name, completion: $1) }
+        guard case .failure(.refused(.unknownTopicOrPartition, _)) = found else { return try session.value(found) }
+        guard try arguments.properties()["allow.auto.create.topics"] != "false" else { throw Failure.noTopic(name) }
+        let created: Result<TopicInfo, ClientError> = session.result { $0.createAutomatically(name, completion: $1) }
+        if case .failure(.refused(.unknownTopicOrPartition, _)) = created { throw Failure.noTopic(name) }
+        let topic = try session.value(created)
+        let partitions = topic.partitions.count
+        session.printDiagnostic(
+            "martlet produce: created topic '\(name)' with \(partitions) \(partitions == 1 ? "partition" : "partitions")"
+        )
+        return topic
+    }
+
+    /// A signal stops the reading. The records that were read are stored.
+    private func handleSignals(_ feeder: ProduceFeeder) throws {
+        let positions = positions
+        try session.real.onSignal { signal in
+            // An import must continue when its terminal is closed.
+            guard signal != .hangUp else { return }
+            let code: Int32 = signal == .interrupt ? 130 : 143
+            let isFirst = feeder.stop { summary in
+                ProgressMeter.clear()
+                Diagnostics.print("martlet produce: interrupted; \(positions.text(of: summary, isInterrupted: true))")
+                Process.exit(code)
+            }
+            guard !isFirst else { return }
+            ProgressMeter.clear()
+            Diagnostics.print("martlet produce: stopped immediately; the last records may not be stored")
+            Process.exit(code)
+        }
+    }
+
+    private func feed(_ feeder: ProduceFeeder) throws -> ProduceSummary {
+        let isInteractive = files.isEmpty && lineFiles.isEmpty && StandardStream.input.isTerminal
+        let meter = ProgressMeter(isShown: StandardStream.error.isTerminal && report == nil && !isInteractive)
+        defer { meter.end() }
+        for path in lineFiles where !feeder.hasFailed {
+            let source =
+                path == "-"
+                ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
+            positions.begin(path == "-" ? "the input" : path, isLines: true)
+            try feedLines(source, feeder: feeder, meter: meter)
+        }
+        if files.isEmpty, lineFiles.isEmpty {
+            positions.begin("the input", isLines: true)
+            try feedLines(.input, feeder: feeder, meter: meter)
+        }
+        if keyless.count > 0 {
+            let verb = keyless.count == 1 ? "has" : "and \(keyless.count - 1) more have"
+            session.printDiagnostic(
+                "martlet produce: \(positions.text(of: keyless.first)) \(verb) no key, since the separator of -K is missing"
+            )
+        }
+        let bytes = try feedFiles(feeder, meter: meter)
+        let summary = feeder.finish()
+        if summary.error == nil, !files.isEmpty {
+            let source = files.count == 1 ? files[0] : "\(files.count) files"
+            let hint = hasMultilineFile ? "; use --lines to make a record from each line" : ""
+            session.printDiagnostic(
+                "\(count(files.count)) of \(ProgressMeter.size(bytes)) from \(source.printable) to \(topic)\(hint)")
+        }
+        return summary
+    }
+
+    private func feedLines(_ source: InputSource, feeder: ProduceFeeder, meter: ProgressMeter) throws {
+        var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: delimiter)
+        var isFirst = true
+        while !feeder.hasFailed, let lines = try positions.withInputName({ try blocks.next() }) {
+            if isFirst, !maker.readsJson, !maker.isText {
+                printEncodingHint(blocks.endsWithoutLineEnd ? lines.dropLast() : lines[...])
+            }
+            isFirst = false
+            // The program that writes the input may have been stopped by the same signal in the middle of a line.
+            if blocks.endsWithoutLineEnd { feeder.awaitPendingSignals() }
+            var records: [ProducerRecord] = []
+            records.reserveCapacity(lines.count)
+            let first = positions.add(lines.count)
+            for (index, line) in lines.enumerated() {
+                let tag = first + index
+                do {
+                    if isImport, partitionCount == 0 {
+                        let exported = ExportedTopic(line)
+                        try exported?.create(topic, arguments: arguments, session: session)
+                        partitionCount = try findTopic().partitions.count
+                        if exported != nil { continue }
+                    }
+                    guard var record = try maker.record(line) else { continue }
+                    try check(record)
+                    record.tag = tag
+                    if maker.keySeparator != nil, !maker.readsJson, record.key == nil {
+                        keyless = (keyless.count + 1, keyless.count == 0 ? tag : keyless.first)
+                    }
+                    records.append(record)
+                } catch {
+                    feeder.feed(records, through: tag - 1)
+                    throw Failure("\(positions.text(of: tag)): \(error)")
+                }
+            }
+            feeder.feed(records, through: first + lines.count - 1)
+            meter.add(records: records.count, bytes: lines.reduce(0) { $0 + $1.count })
+        }
+    }
+
+    /// Warns if the bytes look like text in an encoding that the user may not want to store.
+    private func printEncodingHint(_ lines: ArraySlice<ByteSlice>) {
+        let start = lines.first?.prefix(3).array ?? []
+        let name = positions.name.printable
+        if start.starts(with: [0xff, 0xfe]) || start.starts(with: [0xfe, 0xff]) {
+            session.printDiagnostic(
+                "martlet produce: \(name) is UTF-16 and was stored unchanged; --text converts it to UTF-8")
+        } else if start == [0xef, 0xbb, 0xbf] {
+            session.printDiagnostic(
+                "martlet produce: \(name) begins with a byte order mark, which was stored; --text removes it")
+        } else if delimiter == 10, !lines.isEmpty, lines.allSatisfy({ $0.count > 0 && $0[$0.count - 1] == 13 }) {
+            session.printDiagnostic(
+                "martlet produce: the lines of \(name) end in CR LF, and the CR was stored; --text removes it")
+        }
+    }
+
+    /// Checks that the partition exists, so that the command fails before it stores later records.
+    private func check(_ record: ProducerRecord) throws {
+        guard let partition = record.partition, !(0..<partitionCount).contains(Int(partition)) else { return }
+        let name = topic
+        let found: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
+        partitionCount = found.first?.partitions.count ?? partitionCount
+        guard !(0..<partitionCount).contains(Int(partition)) else { return }
+        let known = partitionCount == 1 ? "only partition 0" : "partitions 0 to \(partitionCount - 1)"
+        let hint = maker.partition == nil ? "; --ignore-partition chooses the partition by key" : ""
+        throw Failure("topic '\(topic)' has no partition \(partition); it has \(known)\(hint)")
+    }
+
+    /// Sends each file as a record and returns the total size.
+    private func feedFiles(_ feeder: ProduceFeeder, meter: ProgressMeter) throws -> Int {
+        var bytes = 0
+        for path in files where !feeder.hasFailed {
+            let content = try Failure.reading(path) { () throws(FileError) in
+                try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: InputRecordParser.maxSize)
+            }
+            guard let content else { throw Failure("\(path): the record is larger than 1 GiB") }
+            positions.begin(path, isLines: false)
+            let tag = positions.add()
+            let isText = maker.readsJson || maker.isText
+            let made: ProducerRecord?
+            do {
+                made = try maker.record(isText ? ByteSlice(try decodeText(content.array).utf8) : content)
+            } catch {
+                throw Failure(
+                    "\(path): \(error)" + (maker.readsJson ? "; use --lines to read a JSON object from each line" : ""))
+            }
+            if var record = made {
+                try positions.withInputName { try check(record) }
+                record.tag = tag
+                feeder.feed([record], through: tag)
+            }
+            meter.add(records: 1, bytes: content.count)
+            bytes += content.count
+            if !maker.readsJson, content.count < 64 << 20 {
+                hasMultilineFile = hasMultilineFile || ProduceJob.isMultilineText(content)
+            }
+        }
+        return bytes
+    }
+
+    /// Returns whether the content is text with several lines.
+    private static func isMultilineText(_ content: ByteSlice) -> Bool {
+        guard let end = content.firstIndex(of: 10, from: 0), end + 1 < content.count else { return false }
+        return content.firstIndex(of: 0, from: 0) == nil && content.validString != nil
+    }
+
+    private func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }
+}

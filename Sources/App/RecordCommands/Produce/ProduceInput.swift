@@ -1,0 +1,158 @@
+// Makes records from lines of bytes, text or JSON.
+
+import Basics
+package import Bytes
+package import ClientCore
+import CommandKit
+import Environment
+import Reactor
+import Records
+import Synchronization
+
+/// Makes records according to the options of `martlet produce`.
+package struct InputRecordParser: Sendable {
+    /// Limit of a record. No broker accepts larger ones, and an endless line would fill the memory.
+    static let maxSize = 1 << 30
+
+    var keySeparator: ByteSlice?
+    var fixedKey: ByteSlice?
+    var partition: Int32?
+    var headers: [RecordHeader] = []
+    var emptyIsNull = false
+    package var readsJson = false
+    /// Ignores the `partition` of JSON objects, so that the key determines it.
+    var ignoresPartition = false
+    /// Lines are UTF-8 text; a carriage return before the line end is removed.
+    package var isText = false
+    var timestamp: Timestamp?
+
+    /// Read as seconds, these timestamps are between 2001 and 2286. Read as milliseconds, they are in early 1970.
+    private static let probableSeconds: Range<Int64> = 1_000_000_000..<10_000_000_000
+    private static let hasWarnedOfSeconds = Atomic(false)
+
+    package func record(_ line: ByteSlice) throws -> ProducerRecord? {
+        if readsJson { return try fromJson(line) }
+        var key = fixedKey
+        var value = line
+        if isText {
+            try InputRecordParser.checkEncoding(line)
+            if line.count > 0, line[line.count - 1] == 13 { value = line.prefix(line.count - 1) }
+        }
+        if let keySeparator, let range = value.firstRange(of: keySeparator) {
+            key = value[0..<range.lowerBound]
+            value = value.dropFirst(range.upperBound)
+        }
+        let isNull = emptyIsNull && value.isEmpty
+        return ProducerRecord(
+            partition: partition, key: key, value: isNull ? nil : value, headers: headers, timestamp: timestamp)
+    }
+
+    /// Rejects text in other encodings: it would be stored with wrong characters.
+    private static func checkEncoding(_ line: ByteSlice) throws {
+        guard line.validString == nil else { return }
+        var position = ""
+        do throws(TextEncodingError) {
+            _ = try decodeText(line.array)
+        } catch {
+            if case .notUtf8(let byte) = error.reason { position = " (byte 0x\(String(byte, radix: 16)))" }
+        }
+        throw Failure("the text is not UTF-8\(position), but perhaps Windows-1252 or Latin-1; save the file as UTF-8")
+    }
+
+    /// Parses `{"key":…,"value":…,"headers":…,"partition":…,"timestamp":…}`. Other fields are ignored, so that the
+    /// output of `consume -o json` can be read. A value that is no string is stored as JSON text.
+    private func fromJson(_ source: ByteSlice) throws -> ProducerRecord? {
+        // Concatenated files may have a byte order mark in the middle.
+        let line = source.prefix(3).array == [0xef, 0xbb, 0xbf] ? source.dropFirst(3) : source
+        if line.array.allSatisfy({ $0 == 0x20 || $0 == 0x09 || $0 == 0x0d }) { return nil }
+        try InputRecordParser.checkEncoding(line)
+        if line.array.first(where: { $0 > 0x20 }) == UInt8(ascii: "[") {
+            throw Failure("expected a JSON object, not an array; `jq -c '.[]'` prints each object on its own line")
+        }
+        guard case .object(let fields) = try JsonReader.read(line) else {
+            throw Failure("expected a JSON object, not \(line.prefix(60).string.printable)")
+        }
+        // Without this check, a misspelled field would make a tombstone, and compaction would delete the key.
+        guard fields.contains(where: { $0.name == "value" || $0.name == "value_base64" }) else {
+            throw Failure(
+                "the field 'value' is missing: each object describes a record, as {\"key\":…,\"value\":…}. To store the lines as they "
+                    + "are, leave out --input json; \"value\":null makes a tombstone")
+        }
+        var record = ProducerRecord(partition: nil, key: nil, value: nil, headers: headers, timestamp: nil)
+        for field in fields {
+            switch field.name {
+            case "key": record.key = bytes(field.value, source: line[field.source])
+            case "value": record.value = bytes(field.value, source: line[field.source])
+            case "key_base64": record.key = try base64(field.value)
+            case "value_base64": record.value = try base64(field.value)
+            case "partition" where !ignoresPartition:
+                record.partition = try number(field.value, name: field.name).map { Int32(clamping: $0) }
+            case "timestamp": record.timestamp = try number(field.value, name: field.name).map(jsonTimestamp)
+            case "headers": record.headers += try jsonHeaders(field.value, line: line)
+            default: break
+            }
+        }
+        record.partition = partition ?? record.partition
+        record.key = fixedKey ?? record.key
+        record.timestamp = timestamp ?? record.timestamp
+        if emptyIsNull, record.value?.isEmpty == true { record.value = nil }
+        return record
+    }
+
+    private func jsonTimestamp(_ milliseconds: Int64) -> Timestamp {
+        let time = Timestamp(milliseconds: milliseconds)
+        if timestamp == nil, InputRecordParser.probableSeconds.contains(milliseconds),
+            !InputRecordParser.hasWarnedOfSeconds.exchange(true, ordering: .relaxed)
+        {
+            Diagnostics.print(
+                "martlet: warning: the timestamp \(milliseconds) looks like seconds, but JSON timestamps are milliseconds. The record is"
+                    + " dated \(TimeExpression.text(time)), so retention may delete it at once; multiply the timestamps by 1000"
+            )
+        }
+        return time
+    }
+
+    private func bytes(_ value: JsonValue, source: ByteSlice) -> ByteSlice? {
+        switch value {
+        case .null: nil
+        case .string(let bytes): ByteSlice(bytes)
+        default: source
+        }
+    }
+
+    private func number(_ value: JsonValue, name: String) throws -> Int64? {
+        if case .null = value { return nil }
+        guard let number = value.integer else { throw Failure("'\(name)' must be a whole number") }
+        return number
+    }
+
+    private func base64(_ value: JsonValue) throws -> ByteSlice? {
+        if case .null = value { return nil }
+        guard case .string(let text) = value else { throw Failure("base64 must be a string") }
+        guard let bytes = Base64.decode(text) else {
+            throw Failure("'\(String(decoding: text, as: UTF8.self).printable)' is not valid base64")
+        }
+        return ByteSlice(bytes)
+    }
+
+    /// Parses `[{"key":…,"value":…}]` or `{"name":"value"}`.
+    private func jsonHeaders(_ value: JsonValue, line: ByteSlice) throws -> [RecordHeader] {
+        switch value {
+        case .null: return []
+        case .object(let fields):
+            return fields.map { RecordHeader(key: $0.name, value: bytes($0.value, source: line[$0.source])) }
+        case .array(let items):
+            return try items.map { item in
+                guard case .object(let fields) = item,
+                    let name = fields.first(where: { $0.name == "key" })?.value.text
+                else { throw Failure("each header must be an object with the field 'key'") }
+                if let encoded = fields.first(where: { $0.name == "value_base64" }) {
+                    return RecordHeader(key: name, value: try base64(encoded.value))
+                }
+                let content = fields.first { $0.name == "value" }
+                return RecordHeader(key: name, value: content.flatMap { bytes($0.value, source: line[$0.source]) })
+            }
+        default: throw Failure("'headers' must be an array or an object")
+        }
+    }
+}

@@ -1,0 +1,185 @@
+// The options of `martlet produce` and their conversion to settings.
+
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Reactor
+import Records
+
+extension ProduceCommand {
+    package static let options = [
+        OptionSpec("-t", "--topic", value: "TOPIC", help: "The topic, instead of the first argument."),
+        OptionSpec("-P", "No effect. Accepted for command lines of kcat."),
+        OptionSpec(
+            "-K", "--key-separator", value: "SEP",
+            help: "Split each line into key and value at SEP; \\t and \\xHH work."),
+        OptionSpec(
+            "--input", "-I", value: "KIND", choices: ["lines", "json"], help: "Input format: lines (default) or json."),
+        OptionSpec("--lines", value: "FILE", help: "Write a record for each line of a file. May be repeated."),
+        OptionSpec("-l", "--file", value: "FILE", help: "Write a file as one record. May be repeated."),
+        OptionSpec("--text", "Read text: remove byte order mark and carriage returns, convert UTF-16 to UTF-8."),
+        OptionSpec("-D", "--delimiter", value: "CHAR", help: "End lines at this byte. Default: \\n."),
+        OptionSpec("-k", "--key", value: "KEY", help: "Set the key of all records."),
+        OptionSpec("-p", "--partition", value: "N", help: "Write all records to this partition."),
+        OptionSpec("--ignore-partition", "Choose partitions by key, and ignore those in the JSON."),
+        OptionSpec(
+            "-H", "--header", value: "K=V",
+            help: "Add a header to all records; also K:V, or K for null. May be repeated."),
+        OptionSpec("--delay", value: "TIME", help: "Let the records appear after this time, such as 30s or 2h."),
+        OptionSpec(
+            "--deliver-at", value: "TIME", help: "Let the records appear at this time, such as 2026-11-21T09:41:25Z."),
+        OptionSpec("-Z", "--tombstone", "Write empty values as null."),
+        OptionSpec(
+            "--acks", "-a", "--request-required-acks", value: "ACKS", choices: ["0", "1", "all"],
+            help: "Acknowledgements: 0, 1 or all (default)."),
+        OptionSpec(
+            "-z", "--compression", "--compression-codec", value: "CODEC",
+            choices: ["none", "gzip", "snappy", "lz4", "zstd"],
+            help: "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
+        OptionSpec("--compression-level", value: "N", help: "Compression level of the codec."),
+        OptionSpec("--batch-size", value: "BYTES", help: "Limit of a batch before compression. Default: 524288."),
+        OptionSpec("--linger", value: "TIME", help: "Time that a batch waits for more records. Default: 5ms."),
+        OptionSpec("--idempotent", "Fail if the broker provides no producer id."),
+        OptionSpec("--no-idempotence", "Write without a producer id."),
+        OptionSpec(
+            "--transactional-id", value: "ID",
+            help:
+                "Write all records or none: they count when the input has ended. Another producer with this id is fenced."
+        ),
+        OptionSpec("--commit-every", value: "N", help: "Commit after each N records of a transaction, and continue."),
+        OptionSpec("--timestamp", value: "TIME", help: "Set the timestamp of all records."),
+        OptionSpec(
+            "--reader-property", "--producer-property", value: "KEY=VALUE",
+            help: "Same as -X, with the names of Kafka's console producer."),
+        OptionSpec("--report", value: "FORMAT", help: "Print this for each stored record: %t %p %o %T %D."),
+    ]
+}
+
+extension Arguments {
+    package func recordParser() throws -> InputRecordParser {
+        var parser = InputRecordParser()
+        let properties = try properties()
+        parser.keySeparator = try value("-K").map { try RecordFormat.bytes($0) }
+        if parser.keySeparator == nil, properties["parse.key"] == "true" {
+            // The default of Kafka's console producer.
+            parser.keySeparator = try RecordFormat.bytes(properties["key.separator"] ?? "\t")
+        }
+        if parser.keySeparator?.isEmpty == true { throw UsageError(description: "-K needs at least one byte") }
+        parser.fixedKey = value("-k").map { ByteSlice($0.utf8) }
+        parser.partition = try int("--partition", in: 0...Int(Int32.max)).map { Int32(clamping: $0) }
+        parser.ignoresPartition = has("--ignore-partition")
+        parser.emptyIsNull = has("-Z")
+        parser.isText = has("--text")
+        parser.headers = try all("-H").map(Arguments.header) + delayHeaders()
+        switch value("--input") {
+        case nil, "lines": break
+        case "json": parser.readsJson = true
+        case let other?: throw UsageError(description: "--input \(other): expected lines or json")
+        }
+        if let text = value("--timestamp") {
+            guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
+                throw UsageError(
+                    description: "--timestamp \(text): expected a time such as 2026-11-21T09:41:25Z or -1h")
+            }
+            parser.timestamp = time
+        }
+        return parser
+    }
+
+    private func delayHeaders() throws -> [RecordHeader] {
+        if let text = value("--delay") {
+            guard !has("--deliver-at") else {
+                throw UsageError(description: "--delay and --deliver-at exclude each other")
+            }
+            // The header treats a bare number as milliseconds, but the option requires an explicit unit.
+            guard text == "0" || Int64(text) == nil, RecordDelay.milliseconds(text) != nil else {
+                throw UsageError(
+                    description: "--delay \(text): expected a time with its unit, such as 500ms, 30s or 2h, or level3")
+            }
+            return [RecordHeader(key: RecordDelay.delayHeader, value: ByteSlice(text.utf8))]
+        }
+        guard let text = value("--deliver-at") else { return [] }
+        guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
+            throw UsageError(
+                description:
+                    "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
+        }
+        return [RecordHeader(key: RecordDelay.timeHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
+    }
+
+    /// Parses a header. As in kcat, `a:b=c` has the name `a:b`. Without an equals sign, a colon separates name and
+    /// value.
+    private static func header(_ text: String) throws(UsageError) -> RecordHeader {
+        let separator = text.firstIndex(of: "=") ?? text.firstIndex(of: ":")
+        guard separator != text.startIndex, !text.isEmpty else {
+            throw UsageError(description: "-H \(text): expected key=value or key:value")
+        }
+        guard let separator else { return RecordHeader(key: text, value: nil) }
+        return RecordHeader(
+            key: String(text[..<separator]), value: ByteSlice(text[text.index(after: separator)...].utf8))
+    }
+
+    /// Returns the byte that ends a line.
+    package func delimiter() throws -> UInt8 {
+        guard let text = value("-D") else { return 10 }
+        let bytes = try RecordFormat.bytes(text)
+        guard bytes.count == 1 else { throw UsageError(description: "-D \(text): expected one byte, such as \\0 or ;") }
+        return bytes[0]
+    }
+
+    func producerSettings() throws -> ProducerSettings {
+        var settings = ProducerSettings()
+        let properties = try properties()
+        settings.acks = try Arguments.acks(value("--acks") ?? properties["acks"] ?? "all")
+        settings.compression = try Arguments.codec(value("-z") ?? properties["compression.type"] ?? "none")
+        settings.compressionLevel = try int("--compression-level", in: -131_072...22)
+        settings.batchBytes =
+            try int("--batch-size", in: 1...(1 << 30)) ?? number(
+                "batch.size", properties: properties, in: 1...(1 << 30)) ?? 512 << 10
+        let linger = try number("linger.ms", properties: properties, in: 0...Int(Int32.max)).map {
+            Duration.milliseconds($0)
+        }
+        settings.linger = try duration("--linger") ?? linger ?? settings.linger
+        if has("--idempotent") {
+            guard settings.acks == -1 else { throw UsageError(description: "--idempotent needs --acks all") }
+            settings.idempotence = .required
+        } else if has("--no-idempotence") || properties["enable.idempotence"] == "false" {
+            settings.idempotence = .off
+        }
+        settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
+        settings.transactionalId = value("--transactional-id") ?? properties["transactional.id"]
+        if let id = settings.transactionalId {
+            guard !id.isEmpty else { throw UsageError(description: "--transactional-id needs a name") }
+            guard settings.acks == -1, settings.idempotence != .off else {
+                throw UsageError(description: "--transactional-id needs --acks all and idempotence")
+            }
+        } else if has("--commit-every") {
+            throw UsageError(description: "--commit-every needs --transactional-id")
+        }
+        if let timeout = try number("transaction.timeout.ms", properties: properties, in: 1...Int(Int32.max)) {
+            settings.transactionTimeout = .milliseconds(timeout)
+        }
+        return settings
+    }
+
+    private static func acks(_ text: String) throws(UsageError) -> Int16 {
+        switch text {
+        case "0": 0
+        case "1": 1
+        case "all", "-1": -1
+        default: throw UsageError(description: "--acks \(text): expected 0, 1 or all")
+        }
+    }
+
+    private static func codec(_ text: String) throws(UsageError) -> CompressionType {
+        switch text {
+        case "none": .none
+        case "gzip": .gzip
+        case "snappy": .snappy
+        case "lz4": .lz4
+        case "zstd": .zstd
+        default: throw UsageError(description: "-z \(text): expected none, gzip, snappy, lz4 or zstd")
+        }
+    }
+}

@@ -1,0 +1,117 @@
+// `martlet topic export` and `martlet topic import`: write a topic as lines of JSON, and read them. The first line has
+// the number of partitions and the settings. The others are records as `martlet consume -o json` prints them, which
+// keep every byte.
+
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Configuration
+import Environment
+import KafkaProtocol
+import Reactor
+
+package enum TopicExport {
+    package static let export = CommandSpec(
+        name: "export", summary: "Write a topic with its settings to standard output.", arguments: "TOPIC",
+        details: """
+            Prints all committed records up to the present end, with keys, values, headers, partitions and times. martlet topic import reads
+            them; offsets begin anew there.
+            """,
+        options: [
+            OptionSpec(
+                "--offset", value: "OFFSET",
+                help: "Begin here, or export a range, as in martlet consume. Default: start.")
+        ],
+        examples: [
+            ("martlet topic export orders > orders.json", "save a topic"),
+            ("martlet topic export orders | gzip > orders.json.gz", "save it compressed"),
+            ("martlet topic export orders | martlet topic import orders -b other:9092", "copy it to another cluster"),
+        ],
+        run: runExport)
+
+    package static let restore = CommandSpec(
+        name: "import", summary: "Read a topic that martlet topic export has written.", arguments: "TOPIC [FILE…]",
+        details: """
+            Creates the topic with the partitions and settings of the exported one, unless it exists. Without a file it reads standard input.
+            Records keep their partitions, order and times. As in any topic, retention deletes those that are too old.
+            """,
+        options: [
+            OptionSpec(
+                "--replication-factor", "-r", value: "R",
+                help: "Replicas of a new topic. Default: the broker's default."),
+            OptionSpec("--ignore-partition", "Choose partitions by key."),
+            CommandSpec.compressionOption,
+        ],
+        examples: [
+            ("martlet topic import orders orders.json", "restore a topic"),
+            ("zcat orders.json.gz | martlet topic import copy", "restore it under another name"),
+        ],
+        run: { try ProduceJob($0, isImport: true).run() })
+
+    @Sendable private static func runExport(_ arguments: Arguments) throws {
+        let name = try arguments.only("TOPIC")
+        let session = try Session(arguments)
+        let topic: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
+        let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
+        let own = settings.filter { $0.sourceName == "topic" && !TieringConfiguration.isInternalState($0.name) }.map {
+            ($0.name, Json.optional($0.value))
+        }
+        let head = Json.object([
+            ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(own)),
+        ])
+        try head.print()
+        let consumeArguments = [
+            name, "--offset", arguments.value("--offset") ?? "start", "-e", "--read-committed", "-o", "json",
+        ]
+        let reading = try Arguments(
+            ConsumeCommand.spec, path: arguments.path, tokens: (consumeArguments + arguments.connectionArguments)[...])
+        try ConsumeCommand.run(reading)
+    }
+}
+
+/// The first line of an export.
+struct ExportedTopic {
+    let partitions: Int32
+    private let settings: [(name: String, value: String)]
+
+    /// Returns nil if the line is a record.
+    init?(_ line: ByteSlice) {
+        guard let value = try? JsonReader.read(line), value["exported"] != nil,
+            let count = value["partitions"]?.integer,
+            case .object(let fields)? = value["settings"]
+        else { return nil }
+        partitions = Int32(clamping: max(1, count))
+        settings = fields.compactMap { field in field.value.text.map { (field.name, $0) } }
+    }
+
+    /// Creates the topic `name`, unless it exists.
+    func create(_ name: String, arguments: Arguments, session: Session) throws {
+        let known: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
+        guard known.first.map(\.error.isError) ?? true else {
+            return session.printDiagnostic("topic \(name) exists; it keeps its settings")
+        }
+        var topic = NewTopic(name)
+        topic.partitions = partitions
+        topic.replicationFactor = try arguments.replicationFactor() ?? -1
+        // Omit the timestamp type, because LogAppendTime would overwrite the imported timestamps.
+        let key = "message.timestamp.type"
+        let usesLogAppendTime = settings.contains { $0.name == key && $0.value == "LogAppendTime" }
+        topic.configs = settings.filter { $0.name != key }.map { (name: $0.name, value: $0.value) }
+        let wanted = topic
+        let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics([wanted], completion: $1) }
+        if let error = outcomes.first?.error { throw Failure(error) }
+        let hint = usesLogAppendTime ? "; afterwards, set \(key)=LogAppendTime, which the original has" : ""
+        session.printDiagnostic("created topic \(name) with \(partitions) partitions\(hint)")
+    }
+}
+
+extension Arguments {
+    /// The connection options, for passing to another command.
+    package var connectionArguments: [String] {
+        CommandSpec.clientOptions.map { $0.names[0] }.filter { !command.definesOption($0) }.flatMap { name in
+            all(name).flatMap { [name, $0] }
+        }
+            + (has("-q") ? ["-q"] : [])
+    }
+}

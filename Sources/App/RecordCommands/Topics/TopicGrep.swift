@@ -1,0 +1,123 @@
+// `martlet topic grep`: searches the records of a topic, newest first, as the console does.
+
+import Basics
+import ClientCore
+package import CommandKit
+import Environment
+import Reactor
+import Records
+
+package enum TopicGrep {
+    /// Limit of the results of one step. The command shows its progress after each step.
+    private static let stepSize = 200
+    private static let maxFetchedBytes = 16 << 20
+
+    package static let spec = CommandSpec(
+        name: "grep", aliases: ["search"], summary: "Search the records of a topic, newest first.",
+        arguments: "TOPIC [TEXT]",
+        details: """
+            Prints the records whose value contains TEXT and that the options describe. Upper and lower case differ. The format is that of
+            martlet consume --help. The exit code is 1 if nothing is found.
+            """,
+        options: [
+            OptionSpec("--key", "-k", value: "TEXT", help: "Only records whose key contains this."),
+            OptionSpec(
+                "--header", "-H", value: "NAME[=TEXT]", help: "Only records with this header, and with this text in it."
+            ),
+            OptionSpec("--from", value: "TIME", help: "Only records from this time on, such as -2h or 2026-11-21."),
+            OptionSpec("--until", value: "TIME", help: "Only records up to this time."),
+            OptionSpec("-p", "--partition", value: "N", help: "Only this partition."),
+            OptionSpec("-n", "--max-messages", value: "N", help: "Stop after N records."),
+            OptionSpec(
+                "-f", "--format", value: "FORMAT",
+                help: "Print each record in this format. Default: time, position, key and value."),
+            OptionSpec(
+                "-o", "--output", value: "FORMAT", choices: ["table", "json"], help: "json prints one object per line."),
+        ],
+        examples: [
+            ("martlet topic grep orders refused", "find records with a word"),
+            (
+                "martlet topic grep orders --key customer-7 --from -1d -n 10",
+                "the last ten records of a key since yesterday"
+            ),
+            (
+                "martlet topic grep orders --header trace-id=4f2a -o json",
+                "find records by a header, and print them whole"
+            ),
+        ],
+        runForCode: run)
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        let topic = try arguments.required(0, name: "TOPIC")
+        try arguments.requireAtMost(2)
+        let text = arguments.positional.count > 1 ? arguments.positional[1] : ""
+        let filter = RecordFilter(
+            key: arguments.value("--key") ?? "", text: text, header: arguments.value("--header") ?? "")
+        let limit = try arguments.int("-n", in: 1...Int.max) ?? .max
+        let json = try arguments.wantsJson()
+        var format = try RecordFormat(arguments.value("-f") ?? "%D %p/%o %k %s\\n")
+        format.isForTerminal = StandardStream.output.isTerminal
+        let session = try Session(arguments)
+        var search = RecordSearch(
+            topic: topic, filter: filter, unsearched: try searchRanges(topic, arguments: arguments, session: session))
+        let total = search.remaining
+        let printer = RecordPrinter(format, isJson: json)
+        let clock = SystemClock()
+        var count = 0
+        while search.remaining > 0, count < limit {
+            let end = clock.now + .milliseconds(500)
+            let found = try search.advance(limit: min(stepSize, limit - count), shouldStop: { clock.now >= end }) {
+                blocks in
+                try session.admin { $0.fetchMatching(filter, in: blocks, maxBytes: maxFetchedBytes, completion: $1) }
+            }
+            showProgress(
+                total - search.remaining, total: total, isShown: !session.isQuiet && count == 0 && found.isEmpty)
+            for item in found { try printer.print(item.record, of: item.partition) }
+            try printer.output.flush()
+            count += found.count
+        }
+        ProgressMeter.clear()
+        if count == 0 { session.printDiagnostic("nothing found in \(total) records of \(topic)") }
+        return count == 0 ? 1 : 0
+    }
+
+    private static func showProgress(_ searched: Int64, total: Int64, isShown: Bool) {
+        guard isShown, StandardStream.error.isTerminal, total > 0 else { return ProgressMeter.clear() }
+        ProgressMeter.showLine("searched \(searched) of \(total) records")
+    }
+
+    /// Returns the offsets to search in each partition, according to the options.
+    private static func searchRanges(_ topic: String, arguments: Arguments, session: Session) throws -> [RecordSearch
+        .UnsearchedRange]
+    {
+        let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
+        var partitions = info.topicPartitions
+        if let wanted = try arguments.int("-p", in: 0...Int(Int32.max)) {
+            partitions = partitions.filter { Int($0.partition) == wanted }
+            guard !partitions.isEmpty else {
+                throw Failure("topic '\(topic)' has no partition \(wanted)", code: .notFound)
+            }
+        }
+        let from = try time("--from", arguments: arguments)
+        let until = try time("--until", arguments: arguments)
+        let first: OffsetSpec = from.map { .time($0) } ?? .start
+        let last: OffsetSpec = until.map { .time(Timestamp(milliseconds: $0.milliseconds + 1)) } ?? .end
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([first, last, .end])) }
+        return partitions.map { partition in
+            let end = offsets[partition]?[.end] ?? .zero
+            // A time after the last record has no offset.
+            func offset(_ spec: OffsetSpec) -> Offset {
+                offsets[partition]?[spec].flatMap { $0 < .zero ? nil : $0 } ?? end
+            }
+            return RecordSearch.UnsearchedRange(partition: partition.partition, start: offset(first), end: offset(last))
+        }
+    }
+
+    private static func time(_ option: String, arguments: Arguments) throws(UsageError) -> Timestamp? {
+        guard let text = arguments.value(option) else { return nil }
+        guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
+            throw UsageError(description: "\(option) \(text): expected a time such as -2h or 2026-11-21")
+        }
+        return time
+    }
+}

@@ -1,0 +1,373 @@
+// Implements `martlet work`. The event loop runs the share consumer, one thread per child process waits for it to exit,
+// and the main thread handles events from both.
+//
+// Invariant: a record is accepted only after its child process exits with 0 or it was written to standard output.
+// However the worker stops, unfinished records are redelivered to other workers.
+
+import AdminClient
+import Basics
+import Bytes
+import ClientCore
+package import CommandKit
+import Environment
+import KafkaProtocol
+import Reactor
+import Records
+
+package final class WorkJob {
+    enum Event: Sendable {
+        case consumer(ShareConsumer.Event)
+        /// The job's child process has exited.
+        case ended(Int, ChildProcess.TerminationStatus)
+        /// The job's child process has reached the time limit.
+        case overdue(Int)
+        /// The job's grace period after SIGTERM has expired.
+        case unresponsive(Int)
+        /// The time of `--idle` may have passed without a record.
+        case idle
+        case stop
+    }
+
+    /// A record that is waiting for, or being processed by, a child process.
+    private struct Job {
+        var item: AcquiredRecords.Item
+        var source: AcquiredRecords
+        var program: ChildProcess?
+        var isOverdue = false
+    }
+
+    /// How long a child process has to exit after SIGTERM. Its record stays locked meanwhile.
+    private static let terminationGracePeriod = Duration.seconds(5)
+
+    private let arguments: Arguments
+    private let session: Session
+    private let settings: ShareConsumerSettings
+    private let command: String?
+    private let parallel: Int
+    private let count: Int?
+    private let timeLimit: Duration
+    private let idleTime: Duration?
+    private let printer: RecordPrinter
+    private let events = BlockingQueue<Event, Never>()
+    private var consumer: Confined<ShareConsumer>?
+    private var waiting: [Job] = []
+    private var running: [Int: Job] = [:]
+    private var lastJobNumber = 0
+    private var tally = WorkTally()
+    private var isStopping = false
+    private var idle: IdleTimer?
+    /// Whether the one-time check for a missing dead-letter topic has run.
+    private var hasWarnedOfDrops = false
+    /// Why the worker ends early.
+    private var failure: Failure?
+
+    /// With `queue`, consumes `count` records from that topic and stops early when idle.
+    package init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
+        self.arguments = arguments
+        idleTime = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
+        command = arguments.value("--exec")
+        parallel = try arguments.int("--parallel", in: 1...1000) ?? 1
+        count = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
+        timeLimit = try arguments.duration("--time-limit") ?? .seconds(3600)
+        printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson())
+        let topics = try queue.map { [$0.topic] } ?? arguments.names(or: "-t")
+        let isQueue = queue != nil || (topics.count == 1 && topics[0].hasPrefix(QueueReport.prefix))
+        guard let group = arguments.value("-g") ?? (isQueue ? topics[0] : nil), !group.isEmpty else {
+            throw UsageError(
+                description: "-g is missing: the name of the share group. Only a queue, such as queue.jobs, has its own"
+            )
+        }
+        var settings = ShareConsumerSettings(group: group, topics: topics)
+        if command != nil {
+            // Acquire only as many records as can run now, so none waits here while another worker is idle.
+            settings.maxRecords = min(parallel, count ?? parallel)
+            settings.isExact = true
+            settings.fetchesEagerly = true
+            settings.maxHold = timeLimit + WorkJob.terminationGracePeriod + .seconds(5)
+        } else if let count {
+            settings.maxRecords = min(settings.maxRecords, count)
+            settings.isExact = true
+        }
+        self.settings = settings
+        session = try Session(arguments)
+    }
+
+    package func run() throws {
+        for topic in settings.topics { _ = try session.existingTopic(topic) }
+        if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
+        try begin()
+        idle = idleTime.map { [events] in IdleTimer($0, on: session.loop) { events.put(.idle) } }
+        printer.output.onBrokenPipe = { _ = try? self.close() }
+        while !(isStopping && running.isEmpty) {
+            for event in events.takeAll() { try handle(event) }
+            startPrograms()
+            tally.show(running: running.count)
+        }
+        try close()
+        tally.end()
+        if command != nil, tally.done > 0 || failure == nil { session.printDiagnostic("martlet work: \(tally)") }
+        if let failure { throw failure }
+    }
+
+    /// The group's settings; empty if the user may not describe them.
+    private lazy var groupSettings: [String: String] = {
+        let group = settings.group
+        let entries: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.group(group), completion: $1) }
+        return Dictionary((entries ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }
+    }()
+
+    /// Warns that a group new to a topic skips the existing records.
+    private func warnOfEarlierRecords() {
+        guard !session.isQuiet, groupSettings["share.auto.offset.reset"] == "latest" else { return }
+        for (topic, count) in session.recordsBefore(group: settings.group, of: settings.topics) {
+            session.printDiagnostic(
+                "martlet work: \(count) \(count == 1 ? "record was" : "records were") in \(topic) before this group, which begins with "
+                    + "new ones. A new group takes them with --from-beginning; this one after martlet group reset "
+                    + "\(settings.group.shellWord) --to-earliest --execute, while no worker runs")
+        }
+    }
+
+    private func beginAtStart() throws {
+        let group = settings.group
+        try session.admin {
+            $0.alterConfigs(
+                .group(group), changes: [ConfigChange("share.auto.offset.reset", operation: .set, value: "earliest")],
+                completion: $1)
+        }
+    }
+
+    private func begin() throws {
+        let events = events
+        consumer = session.make { [settings] client in
+            let consumer = ShareConsumer(client, settings: settings)
+            consumer.onEvent = { events.put(.consumer($0)) }
+            consumer.start()
+            return consumer
+        }
+        try session.real.onSignal { _ in events.put(.stop) }
+    }
+
+    /// Sends the last acknowledgements and leaves the group.
+    private func close() throws {
+        guard let consumer else { return }
+        self.consumer = nil
+        let loop = session.loop
+        let timeout = session.timeout
+        let closed = loop.wait { consumer.value.close(deadline: loop.now + timeout, completion: $0) }
+        if case .failure(let error) = closed {
+            session.printDiagnostic("martlet work: \(error); other workers may get these records again")
+        }
+    }
+
+    // MARK: Events
+
+    private func handle(_ event: Event) throws {
+        switch event {
+        case .consumer(let event): try handle(event)
+        case .ended(let id, let ending): finish(id, ending: ending)
+        case .overdue(let id):
+            running[id]?.isOverdue = true
+            terminate(id)
+        case .unresponsive(let id): running[id]?.program?.kill()
+        case .idle:
+            if !running.isEmpty || !waiting.isEmpty { idle?.recordArrived() }
+            if idle?.hasExpired() ?? false { stop() }
+        case .stop:
+            guard isStopping else {
+                if !running.isEmpty {
+                    session.printDiagnostic("martlet work: waiting for \(running.count) running commands")
+                }
+                return stop()
+            }
+            for id in running.keys { terminate(id) }
+        }
+    }
+
+    private func handle(_ event: ShareConsumer.Event) throws {
+        switch event {
+        case .records(let records): try accept(records)
+        case .rejected(let partition, let offsets, let error):
+            report(partition, offsets: offsets, text: "\(error); other workers may get the record again")
+        case .lost(let partition, let offsets):
+            report(partition, offsets: offsets, text: "the lock has ended, so that other workers may have the record")
+        case .retrying(let partition, let error):
+            session.printDiagnostic("martlet work: \(partition): \(error); trying again")
+        case .failed(let error): stop(Failure(error))
+        case .assigned: break
+        }
+    }
+
+    /// Sends SIGTERM, then SIGKILL after the grace period, so a stuck process cannot hold its slot forever.
+    private func terminate(_ id: Int) {
+        running[id]?.program?.terminate()
+        let events = events
+        let loop = session.loop
+        loop.post { _ = loop.schedule(at: loop.now + WorkJob.terminationGracePeriod) { events.put(.unresponsive(id)) } }
+    }
+
+    private func report(_ partition: TopicPartition, offsets: [ClosedRange<Int64>], text: String) {
+        let names = offsets.map { $0.count == 1 ? "\($0.lowerBound)" : "\($0.lowerBound) to \($0.upperBound)" }
+        tally.clear()
+        session.printDiagnostic("martlet work: \(partition) offset \(names.joined(separator: ", ")): \(text)")
+    }
+
+    /// Stops starting new jobs and releases the waiting records.
+    private func stop(_ failure: Failure? = nil) {
+        self.failure = self.failure ?? failure
+        isStopping = true
+        setLimit(0)
+        for job in waiting { acknowledge(job.source, offset: job.item.record.offset.rawValue, type: .release) }
+        waiting = []
+    }
+
+    private func setLimit(_ limit: Int) {
+        let consumer = consumer
+        session.loop.post { consumer?.value.setLimit(limit) }
+    }
+
+    private func acknowledge(_ records: AcquiredRecords, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
+        let consumer = consumer
+        session.loop.post { consumer?.value.acknowledge(records.id, offsets: offsets, type: type) }
+    }
+
+    private func acknowledge(_ records: AcquiredRecords, offset: Int64, type: AcknowledgementType) {
+        acknowledge(records, offsets: offset...offset, type: type)
+    }
+
+    // MARK: Records
+
+    private func accept(_ records: AcquiredRecords) throws {
+        idle?.recordArrived()
+        let content = records.read()
+        for gap in content.gaps { acknowledge(records, offsets: gap, type: .gap) }
+        for damage in content.damage {
+            report(records.partition, offsets: [damage.offsets], text: "\(damage.reason); rejected")
+            acknowledge(records, offsets: damage.offsets, type: .reject)
+        }
+        guard !isStopping else {
+            for range in records.ranges { acknowledge(records, offsets: range.offsets, type: .release) }
+            return
+        }
+        guard command == nil else {
+            waiting += content.items.map { Job(item: $0, source: records) }
+            return
+        }
+        var printed: [ClosedRange<Int64>] = []
+        for item in content.items where tally.accepted < count ?? .max {
+            try printer.print(item.record, of: records.partition)
+            tally.accepted += 1
+            let offset = item.record.offset.rawValue
+            if let last = printed.last, last.upperBound + 1 == offset {
+                printed[printed.count - 1] = last.lowerBound...offset
+            } else {
+                printed.append(offset...offset)
+            }
+        }
+        try printer.output.flush()
+        enforceRecordLimit()
+        for offsets in printed { acknowledge(records, offsets: offsets, type: .accept) }
+    }
+
+    /// Enforces `-n`. Must run before acknowledging, which frees fetch capacity: a record fetched beyond the limit
+    /// would waste a delivery attempt.
+    private func enforceRecordLimit() {
+        guard let count else { return }
+        if tally.done >= count { stop() } else { setLimit(min(settings.maxRecords, count - tally.done)) }
+    }
+
+    private func startPrograms() {
+        while running.count < parallel, !waiting.isEmpty, let command {
+            var job = waiting.removeFirst()
+            guard !job.source.lock.isLost else { continue }
+            do {
+                let program = try ChildProcess(
+                    shell: command, variables: RecordVariables.all(job.item, of: job.source.partition),
+                    prefix: RecordVariables.prefix,
+                    input: printer.input(job.item.record, of: job.source.partition))
+                job.program = program
+                lastJobNumber += 1
+                running[lastJobNumber] = job
+                watch(program, id: lastJobNumber)
+            } catch {
+                acknowledge(job.source, offset: job.item.record.offset.rawValue, type: .release)
+                stop(Failure("the command cannot be started: \(error)"))
+            }
+        }
+    }
+
+    private func watch(_ program: ChildProcess, id: Int) {
+        let events = events
+        let loop = session.loop
+        let timeLimit = timeLimit
+        loop.post {
+            let timer = loop.schedule(at: loop.now + timeLimit) { events.put(.overdue(id)) }
+            _ = Thread(name: "work", stackSize: 256 << 10) {
+                events.put(.ended(id, program.wait()))
+                loop.post { loop.cancel(timer) }
+            }
+        }
+    }
+
+    private func finish(_ id: Int, ending: ChildProcess.TerminationStatus) {
+        guard let job = running.removeValue(forKey: id) else { return }
+        idle?.recordArrived()
+        let offset = job.item.record.offset.rawValue
+        let type: AcknowledgementType
+        switch ending {
+        case .exited(0): type = .accept
+        case .exited(WorkCommand.rejectExitCode): type = .reject
+        default: type = .release
+        }
+        tally.count(type)
+        if !isStopping { enforceRecordLimit() }
+        acknowledge(job.source, offset: offset, type: type)
+        if type != .accept {
+            let attempt = "delivery \(job.item.deliveryCount)"
+            let reason = job.isOverdue ? "ended after the time limit" : ending.text
+            report(
+                job.source.partition, offsets: [offset...offset],
+                text: "\(reason), \(type == .reject ? "rejected" : "released") (\(attempt))")
+        }
+        if type == .reject { warnOfDrops() }
+        if type == .release { warnOfLastDelivery(job) }
+        if case .exited(let code) = ending, code == 126 || code == 127 {
+            stop(Failure("the command cannot be run (exit code \(code)); its record was released"))
+        }
+    }
+
+    /// Warns once that rejected records are dropped if the group has no dead-letter topic.
+    private func warnOfDrops() {
+        guard !hasWarnedOfDrops else { return }
+        hasWarnedOfDrops = true
+        guard groupSettings[DeadLetterTopic.nameKey] == "" else { return }
+        session.printDiagnostic(
+            "group \(settings.group) has no topic for dead letters, so rejected records are dropped; \(deadLetterAdvice)"
+        )
+    }
+
+    private func warnOfLastDelivery(_ job: Job) {
+        guard groupSettings[DeadLetterTopic.nameKey] == "",
+            let limit = groupSettings["share.delivery.count.limit"].flatMap({ Int($0) }),
+            job.item.deliveryCount >= limit
+        else { return }
+        let offset = job.item.record.offset.rawValue
+        report(
+            job.source.partition, offsets: [offset...offset],
+            text:
+                "given up after \(job.item.deliveryCount) deliveries, and group \(settings.group) has no topic for dead letters; \(deadLetterAdvice)"
+        )
+    }
+
+    private var deadLetterAdvice: String {
+        "give it one: martlet group set \(settings.group.shellWord) \(DeadLetterTopic.nameKey)=dlq.NAME"
+    }
+}
+
+extension ChildProcess.TerminationStatus {
+    fileprivate var text: String {
+        switch self {
+        case .exited(let code): "exit code \(code)"
+        case .killed(let signal): "ended by signal \(signal)"
+        }
+    }
+}

@@ -1,0 +1,29 @@
+// Counts the records that a worker has finished. The terminal shows the counts in one line while the worker runs.
+
+import ClientCore
+import CommandKit
+import Reactor
+
+struct WorkTally: CustomStringConvertible {
+    var accepted = 0
+    private var released = 0
+    private var rejected = 0
+    private let meter = ProgressMeter(isShown: StandardStream.error.isTerminal && !StandardStream.output.isTerminal)
+
+    /// The number of records that this worker has acknowledged. Released records count, too.
+    var done: Int { accepted + released + rejected }
+
+    mutating func count(_ type: AcknowledgementType) {
+        switch type {
+        case .accept: accepted += 1
+        case .reject: rejected += 1
+        default: released += 1
+        }
+    }
+
+    func show(running: Int) { meter.update { "\(self), \(running) running" } }
+    func clear() { ProgressMeter.clear() }
+    func end() { meter.end() }
+
+    var description: String { "\(accepted) done, \(released) released, \(rejected) rejected" }
+}

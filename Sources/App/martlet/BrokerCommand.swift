@@ -1,0 +1,170 @@
+// `martlet broker [server.properties] [--set key=value]… [--accept-unbuilt]`: runs a node until a signal ends it.
+
+import Basics
+import Broker
+import Bytes
+import CommandKit
+import Commands
+import Configuration
+import Environment
+import HttpEndpoints
+import Log
+import MetadataService
+import Reactor
+import S3
+import Synchronization
+
+enum BrokerCommand {
+    static let spec = CommandSpec(
+        name: "broker", summary: "Run a node until a signal stops it.", arguments: "[server.properties]",
+        details:
+            "Values of --set override KAFKA_* and MARTLET_* variables, which override the file.",
+        options: BrokerOptions.specs,
+        examples: [
+            ("martlet broker", "run a node on localhost:9092 with its data in ./data"),
+            (
+                "martlet broker server.properties --set log.dirs=/srv/martlet",
+                "read the configuration from a file and override one key"
+            ),
+        ],
+        isClient: false, runForCode: run)
+
+    @Sendable static func run(_ arguments: Arguments) throws -> Int32 {
+        Process.logCrashes(version: programVersion)
+        Process.mapLargeBlocks()
+        let options = try BrokerOptions(arguments)
+        let node = try options.configuration()
+        let threads = node.int("martlet.threads")
+        // Leave one CPU for kernel networking, disk I/O and other processes. An event loop that shares its CPU takes up
+        // to twice as long per request.
+        let real = try RealEnvironment.make(
+            loopCount: threads > 0 ? threads : max(1, ProcessorLimit.current - 1),
+            poolThreads: node.int("martlet.pool.threads"))
+        let logger = Logger(clock: real.environment.clock) { Process.write($0, toError: true) }
+        if Build.isQuick {
+            logger.info(
+                "broker", message: "this is the quick build of make run; make build makes the one for production")
+        }
+        real.start()
+        let notifier = SystemdNotifier.begin(real.environment)
+        let shutdown = GracefulShutdown(real, notifier: notifier, logger: logger)
+        let admin: AdminServer
+        do {
+            try handleSignals(real, notifier: notifier, shutdown: shutdown) {
+                ConfigurationReload.logChanges(options, running: node, logger: logger)
+            }
+            let halt: @Sendable (StartFailure) -> Void = { reason in
+                logger.error("broker", message: "the process stops", fields: [("reason", "\(reason)")])
+                Process.exit(1)
+            }
+            let progress = RecoveryProgress()
+            admin = try AdminServer.start(node, environment: real.environment, progress: progress, logger: logger)
+            let bucket: any Bucket =
+                node.hasBucket
+                ? S3Bucket(node, variables: Process.variables, clock: real.environment.clock, logger: logger)
+                : NoBucket()
+            // Runs before the first response is sent, because that client may immediately request metrics or send a
+            // signal.
+            let opened: @Sendable (Broker) -> Void = { [admin] broker in
+                admin.attach(broker)
+                shutdown.brokerStarted(broker)
+            }
+            try Broker.start(
+                real.environment, configuration: node, logger: logger, progress: progress, bucket: bucket,
+                onOpen: opened, onHalt: halt
+            ) { failure in
+                guard let failure else { return announceReady(notifier, logger: logger) }
+                if case .stopped = failure { return }
+                logger.error("broker", message: "cannot start", fields: [("reason", "\(failure)")])
+                Process.exit(1)
+            }
+        } catch {
+            Process.write("martlet broker: \(error)\(advice(on: error))\n", toError: true)
+            Process.exit(1)
+        }
+        // Work in the thread pool completes first, so that no file is half written.
+        real.join()
+        admin.stop()
+        Process.exit(shutdown.isClean ? 0 : 1)
+    }
+
+    /// SIGTERM and SIGINT stop the node. At SIGHUP it reads its certificates again, and then calls `reload`.
+    private static func handleSignals(
+        _ real: RealEnvironment, notifier: Confined<SystemdNotifier>, shutdown: GracefulShutdown,
+        reload: @escaping @Sendable () -> Void
+    ) throws {
+        try real.onSignal { signal in
+            if signal != .hangUp { return shutdown.requestStop() }
+            notifier.value.reload {
+                shutdown.reloadCertificates()
+                reload()
+            }
+        }
+    }
+
+    private static func announceReady(_ notifier: Confined<SystemdNotifier>, logger: Logger) {
+        notifier.value.notifyReady()
+        // Testcontainers and scripts wait for this line of Kafka's log.
+        logger.info("broker", message: "Transitioning from RECOVERY to RUNNING")
+        Process.releaseCode()
+    }
+
+    /// Returns what the user can do about a failed start, if the error itself does not say it.
+    private static func advice(on error: any Error) -> String {
+        guard case StartFailure.network(let what, let reason)? = error as? StartFailure, reason.kind == .addressInUse
+        else {
+            return ""
+        }
+        let key = NodeConfiguration.adminListenerKey
+        let setting = what.contains(key) ? "\(key)=http://127.0.0.1:9744" : "listeners=PLAINTEXT://127.0.0.1:9192"
+        return ". Stop the process that uses the address, or choose another port: --set \(setting)"
+    }
+}
+
+/// Stops the node after a signal. If the signal arrives while the logs are being opened, the stop begins afterwards.
+private final class GracefulShutdown: Sendable {
+    private let state = Mutex<(isRequested: Bool, isClean: Bool, broker: Broker?)>((false, true, nil))
+    private let real: RealEnvironment
+    private let notifier: Confined<SystemdNotifier>
+    private let logger: Logger
+
+    init(_ real: RealEnvironment, notifier: Confined<SystemdNotifier>, logger: Logger) {
+        self.real = real
+        self.notifier = notifier
+        self.logger = logger
+    }
+
+    /// Whether the node has stopped cleanly.
+    var isClean: Bool { state.withLock { $0.isClean } }
+
+    /// Must be called on event loop 0.
+    func requestStop() {
+        notifier.value.notifyStopping()
+        let broker = state.withLock { state in
+            state.isRequested = true
+            return state.broker
+        }
+        if let broker { stop(broker) }
+    }
+
+    /// Blocks on file I/O.
+    func reloadCertificates() { state.withLock(\.broker)?.reloadFiles() }
+
+    func brokerStarted(_ broker: Broker) {
+        let isRequested = state.withLock { state in
+            state.broker = broker
+            return state.isRequested
+        }
+        if isRequested { stop(broker) }
+    }
+
+    private func stop(_ broker: Broker) {
+        broker.stop { [self] failure in
+            if let failure {
+                logger.error("broker", message: "the shutdown was not clean", fields: [("reason", "\(failure)")])
+                state.withLock { $0.isClean = false }
+            }
+            real.stop()
+        }
+    }
+}

@@ -1,0 +1,16 @@
+// `martlet protocol`: prints the page of the documentation about supported requests, from the dispatch table.
+
+import Broker
+import CommandKit
+import Commands
+import KafkaAdminApi
+
+enum ProtocolCommand {
+    static let spec = CommandSpec(
+        name: "protocol", summary: "Print the supported requests and versions as Markdown.",
+        examples: [("martlet protocol > Docs/protocol-support.md", "update the page of the documentation")],
+        isClient: false,
+        run: { arguments in
+            try TextTable.printText(ProtocolSupport.markdown)
+        })
+}

@@ -1,0 +1,168 @@
+// `martlet storage`: makes cluster ids and formats log directories.
+
+import Basics
+import Broker
+import CommandKit
+import Commands
+import Configuration
+import Environment
+import Log
+import MetadataService
+import Reactor
+
+enum StorageCommand {
+    static let spec = CommandSpec(
+        name: "storage", summary: "Make cluster ids and format log directories.",
+        subcommands: [randomUuid, format, info],
+        isClient: false)
+
+    private static let randomUuid = CommandSpec(
+        name: "random-uuid", summary: "Print a new cluster id.",
+        examples: [("martlet storage random-uuid", "print a new id")], isClient: false,
+        run: { arguments in
+            var random = SystemRandomNumberGenerator()
+            try TextTable.printText(Uuid.random(using: &random).description + "\n")
+        })
+
+    private static let format = CommandSpec(
+        name: "format", summary: "Format empty log directories for a node.", takesUnlistedArgument: true,
+        details: """
+            A single node formats empty directories by itself. So do brokers, and controllers in controller.quorum.voters, if
+            their configuration contains cluster.id. Format every other node once with the same --cluster-id: the first
+            controller with --standalone, or all initial controllers with the same --initial-controllers; all other nodes with
+            --no-initial-controllers. DIRECTORY is an id from storage random-uuid, another one for each controller.
+            """,
+        options: [
+            OptionSpec("--cluster-id", "-t", value: "ID", help: "The cluster id; see storage random-uuid."),
+            OptionSpec("--config", "-c", value: "FILE", help: "The server.properties of the node."),
+            OptionSpec("--ignore-formatted", "-g", "Skip directories that are formatted already."),
+            OptionSpec("--standalone", "-s", "Create a metadata quorum with this node as the only voter."),
+            OptionSpec(
+                "--initial-controllers", "-I", value: "LIST",
+                help: "Create a metadata quorum with these voters: ID@HOST:PORT:DIRECTORY,… Use the same list on each."),
+            OptionSpec("--no-initial-controllers", "-N", "Join an existing metadata quorum."),
+            OptionSpec(
+                "--release-version", "-r", value: "RELEASE", help: "Use the metadata.version of a release, such as 4.1."
+            ),
+            OptionSpec(
+                "--feature", "-f", value: "NAME=LEVEL",
+                help:
+                    "Set the level of a feature. Others get the levels of the release that metadata.version names. With kraft.version=0"
+                    + " the voters come from the configuration."
+            ),
+            OptionSpec(
+                "--add-scram", "-S", value: "USER",
+                help:
+                    "Create a user: SCRAM-SHA-512=[name=NAME,password=PASSWORD]. May be repeated; needs the first controller."
+            ),
+        ] + BrokerOptions.specs,
+        examples: [
+            (
+                "martlet storage format --cluster-id $(martlet storage random-uuid) --config server.properties",
+                "format a new node"
+            )
+        ],
+        isClient: false, run: runFormat)
+
+    @Sendable private static func runFormat(_ arguments: Arguments) throws {
+        guard let cluster = arguments.value("--cluster-id") else {
+            throw UsageError(description: "--cluster-id is missing")
+        }
+        guard !cluster.isEmpty else { throw UsageError(description: "--cluster-id is empty") }
+        guard let file = arguments.value("--config") ?? arguments.positional.first else {
+            throw UsageError(description: "--config is missing; expected the server.properties of the node")
+        }
+        var options = try BrokerOptions(arguments, file: file)
+        options.hasClusterIdOption = true
+        options.isForStart = false
+        let node = try options.configuration()
+        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let formatted = try Storage.format(
+            real.environment, node: node, clusterId: cluster, formation: try formatOptions(arguments, node: node),
+            ignoresFormatted: arguments.has("--ignore-formatted"))
+        for directory in node.logDirectories where !arguments.has("-q") {
+            Diagnostics.print(
+                formatted.contains(directory)
+                    ? "formatted \(directory) for cluster \(cluster)" : "\(directory) was formatted before")
+        }
+        for problem in node.startProblems { Diagnostics.print("warning: the node will not start yet: \(problem)") }
+    }
+
+    private static let info = CommandSpec(
+        name: "info", summary: "Print the cluster, node and directory ids of log directories.",
+        takesUnlistedArgument: true,
+        details: "The exit code is 1 if a directory is not formatted or belongs to another node or cluster.",
+        options: [
+            OptionSpec("--config", "-c", value: "FILE", help: "The server.properties of the node."),
+            CommandSpec.headersOption,
+        ] + BrokerOptions.specs,
+        examples: [("martlet storage info --config server.properties", "print the ids")],
+        isClient: false, runForCode: runInfo)
+
+    @Sendable private static func runInfo(_ arguments: Arguments) throws -> Int32 {
+        let file = arguments.value("--config") ?? arguments.positional.first
+        var options = try BrokerOptions(arguments, file: file)
+        options.isForStart = false
+        let node = try options.configuration()
+        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        let directories = Storage.directories(real.environment, node: node)
+        var table = TextTable("FOLDER", "CLUSTER", "NODE", "DIRECTORY")
+        table.rows = directories.map { directory in
+            guard let identity = directory.identity else {
+                return [directory.path, directory.problem ?? "not formatted", "-", "-"]
+            }
+            return [directory.path, identity.clusterId, "\(identity.nodeId)", "\(identity.directoryId)"]
+        }
+        try table.print(arguments)
+        let known = directories.compactMap(\.identity)
+        let isConsistent =
+            known.count == directories.count && Set(known.map(\.clusterId)).count == 1
+            && known.allSatisfy { $0.nodeId.rawValue == node.nodeId }
+        return isConsistent ? 0 : 1
+    }
+
+    /// Returns the initial voters and feature levels according to the options.
+    private static func formatOptions(_ arguments: Arguments, node: NodeConfiguration) throws -> FormatOptions {
+        let initial = arguments.value("--initial-controllers")
+        let given = [arguments.has("--standalone"), initial != nil, arguments.has("--no-initial-controllers")]
+        guard given.count(where: { $0 }) <= 1 else {
+            throw UsageError(
+                description: "--standalone, --initial-controllers and --no-initial-controllers cannot be combined")
+        }
+        var formatOptions: FormatOptions
+        if let initial {
+            formatOptions = FormatOptions(voters: .controllers(initial.split(separator: ",").map(String.init)))
+        } else if arguments.has("--standalone") {
+            formatOptions = FormatOptions(voters: .standalone)
+        } else {
+            formatOptions =
+                arguments.has("--no-initial-controllers")
+                ? FormatOptions(voters: .none) : try FormatOptions.fromConfiguration(node)
+        }
+        if let release = arguments.value("--release-version") {
+            guard let level = FormatOptions.metadataLevel(release: release) else {
+                throw UsageError(description: "'\(release)': expected a release from 3.3 to 4.4")
+            }
+            formatOptions.levels["metadata.version"] = level
+        }
+        formatOptions.users = try arguments.all("--add-scram").map(BootstrapUsers.user)
+        if arguments.value("--release-version") != nil,
+            arguments.all("--feature").contains(where: { $0.hasPrefix("metadata.version=") })
+        {
+            throw UsageError(
+                description: "--release-version and --feature metadata.version are both given; expected one")
+        }
+        for text in arguments.all("--feature") {
+            let parts = text.split(separator: "=")
+            guard parts.count == 2, let level = Int16(parts[1]) else {
+                throw UsageError(description: "--feature '\(text)': expected NAME=LEVEL")
+            }
+            if parts[0] == "kraft.version" {
+                try formatOptions.setKraftVersion(level, isDynamic: given.contains(true), node: node)
+            } else {
+                formatOptions.levels[String(parts[0])] = level
+            }
+        }
+        return formatOptions
+    }
+}

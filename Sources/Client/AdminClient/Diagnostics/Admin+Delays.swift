@@ -1,0 +1,168 @@
+// Lists and cancels pending delayed records. Each Martlet broker reports on the delay logs that it leads
+// (Docs/decisions/0006).
+
+package import Basics
+package import ClientCore
+import KafkaProtocol
+
+/// Selects among a topic's delayed records.
+package enum DelayedRecordSelector: Sendable {
+    case all
+    case key(String)
+    case id(String)
+
+    fileprivate var entry: (name: String, value: String) {
+        switch self {
+        case .all: ("all", "")
+        case .key(let key): ("key", key)
+        case .id(let id): ("id", id)
+        }
+    }
+}
+
+package struct DelayedRecords: Sendable {
+    package struct Row: Sendable {
+        package var id: String
+        package var due: Timestamp
+        package var partition: Int32
+        /// The key and value may be truncated.
+        package var key: String?
+        package var value: String?
+    }
+
+    /// Pending records per topic. AMQP exchanges are counted under the empty name.
+    package var counts: [String: Int] = [:]
+    /// The records that are due first.
+    package var rows: [Row] = []
+    package var cancelledCount = 0
+    /// Why some records could not be canceled.
+    package var problem: String?
+    fileprivate var logs = (found: 0, total: 0)
+    /// Whether any broker that supports delayed records has responded.
+    fileprivate var isSupported = false
+
+    /// Whether the responses cover all delay logs.
+    package var isComplete: Bool { logs.found >= logs.total }
+
+    fileprivate mutating func count(logs parts: [String]) {
+        guard parts.count >= 2, let found = Int(parts[0]), let total = Int(parts[1]) else { return }
+        logs = (logs.found + found, max(logs.total, total))
+        isSupported = true
+    }
+
+    fileprivate mutating func add(_ name: String, parts: [String]) {
+        if name == "logs" { return count(logs: parts) }
+        if name.hasPrefix("topic.") {
+            counts[String(name.dropFirst(6)), default: 0] += Int(parts[0]) ?? 0
+            return
+        }
+        guard name.hasPrefix("record."), parts.count >= 4, let due = Int64(parts[0]), let partition = Int32(parts[1])
+        else {
+            return
+        }
+        let texts = parts[2...3].map { $0.isEmpty ? nil : String($0.unicodeScalars.dropFirst()) }
+        rows.append(
+            Row(
+                id: String(name.dropFirst(7)), due: Timestamp(milliseconds: due), partition: partition, key: texts[0],
+                value: texts[1]))
+    }
+}
+
+extension Admin {
+    /// Returns a topic's pending count and its first `count` records. If `topic` is nil, returns only the counts for
+    /// all topics.
+    package func delayedRecords(
+        of topic: String?, choice: DelayedRecordSelector = .all, count: Int = 0,
+        completion: @escaping ResultHandler<DelayedRecords>
+    ) {
+        let keys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
+        let request = DescribeConfigsRequest([(DescribeConfigsRequest.delayedType, topic ?? "")], keys: keys)
+        sendToMartletBrokers(request, about: topic) { response, found in
+            for entry in response.results.first?.configs ?? [] {
+                found.add(entry.name, parts: Admin.fields(entry.value))
+            }
+            return response.results.first?.errorCode
+        } completion: { result in
+            completion(
+                result.map { found in
+                    var found = found
+                    found.rows = Array(found.rows.sorted { $0.due < $1.due }.prefix(count))
+                    return found
+                })
+        }
+    }
+
+    package func cancelDelayedRecords(
+        of topic: String, choice: DelayedRecordSelector, completion: @escaping ResultHandler<DelayedRecords>
+    ) {
+        let entry = IncrementalAlterConfigsRequest.AlterableConfig {
+            $0.name = choice.entry.name
+            $0.value = choice.entry.value
+            $0.configOperation = ConfigChange.Operation.delete.rawValue
+        }
+        let request = IncrementalAlterConfigsRequest {
+            $0.resources = [
+                .init {
+                    $0.resourceType = DescribeConfigsRequest.delayedType
+                    $0.resourceName = topic
+                    $0.configs = [entry]
+                }
+            ]
+        }
+        sendToMartletBrokers(request, about: topic) { response, found in
+            guard let result = response.responses.first, case let parts = Admin.fields(result.errorMessage),
+                parts.count >= 4
+            else {
+                return response.responses.first?.errorCode
+            }
+            found.count(logs: parts)
+            found.cancelledCount += Int(parts[2]) ?? 0
+            if !parts[3].isEmpty { found.problem = parts[3] }
+            return result.errorCode
+        } completion: {
+            completion($0)
+        }
+    }
+
+    private static func fields(_ text: String?) -> [String] {
+        (text ?? "").unicodeScalars.split(separator: "\t", omittingEmptySubsequences: false).map { String($0) }
+    }
+
+    /// Sends `request` to all Martlet brokers. `add` merges one response into the result and returns its error code.
+    private func sendToMartletBrokers<Request: RequestMessage>(
+        _ request: Request, about topic: String?, add: @escaping (Request.Response, inout DelayedRecords) -> ErrorCode?,
+        completion: @escaping ResultHandler<DelayedRecords>
+    ) {
+        withMetadata(orFail: completion) { metadata in
+            guard !metadata.brokers.isEmpty else { return completion(.success(DelayedRecords())) }
+            var found = DelayedRecords()
+            var remaining = metadata.brokers.count
+            var failure = ClientError.refused(
+                .unsupportedVersion, "the brokers run Apache Kafka, or a Martlet without delayed records")
+            let finish = { (result: Result<Request.Response, ClientError>?) in
+                switch result {
+                case nil: break
+                case .failure(let error): failure = error
+                case .success(let response):
+                    if let code = add(response, &found), code.isError, code != .invalidRequest {
+                        failure = .refused(code, subject: topic.map { "topic '\($0)'" } ?? "the cluster", message: nil)
+                    }
+                }
+                remaining -= 1
+                if remaining == 0 { completion(found.isSupported ? .success(found) : .failure(failure)) }
+            }
+            for broker in metadata.brokers {
+                runsKafka(broker.id) { result in
+                    switch result {
+                    case .failure(let error): finish(.failure(error))
+                    case .success(true): finish(nil)
+                    case .success(false):
+                        client.request(request, to: .node(broker.id), deadline: deadline, isRepeatable: false) {
+                            finish($0)
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

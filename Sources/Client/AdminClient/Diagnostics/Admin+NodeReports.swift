@@ -1,0 +1,110 @@
+// Reports of single brokers: their log directories and metrics.
+
+package import Basics
+package import ClientCore
+import KafkaProtocol
+
+/// A replica in a log directory of a broker.
+package struct ReplicaSize: Hashable, Sendable {
+    package var partition: TopicPartition
+    package var bytes: Int64
+}
+
+/// A log directory of a broker.
+package struct BrokerDirectory: Hashable, Sendable {
+    package var path: String
+    /// The error of an offline directory, or nil.
+    package var failure: ClientError?
+    /// Free space. Nil if the broker does not report it.
+    package var usableBytes: Int64?
+    /// The size of the disk. Nil if the broker does not report it.
+    package var totalBytes: Int64?
+    /// Only the replicas of the requested partitions.
+    package var replicas: [ReplicaSize]
+}
+
+/// The report of a broker about itself.
+package struct NodeReport: Hashable, Sendable {
+    package var node: NodeId
+    package var directories: [BrokerDirectory] = []
+    /// The metrics as `cluster metrics` prints them. Empty for brokers of Apache Kafka.
+    package var metrics: [ConfigEntry] = []
+    /// Why the broker did not respond, or nil.
+    package var failure: ClientError?
+}
+
+extension Admin {
+    /// Requests the log directories and metrics of each node. The results are in the order of `nodes`.
+    package func nodeReports(_ nodes: [NodeId], completion: @escaping ([NodeReport]) -> Void) {
+        guard !nodes.isEmpty else { return completion([]) }
+        var reports = nodes.map { NodeReport(node: $0) }
+        var missing = nodes.count * 2
+        let note = { (change: () -> Void) in
+            change()
+            missing -= 1
+            if missing == 0 { completion(reports) }
+        }
+        for (index, node) in nodes.enumerated() {
+            directories(of: node, holding: []) { result in
+                note {
+                    switch result {
+                    case .success(let directories): reports[index].directories = directories
+                    case .failure(let error): reports[index].failure = error
+                    }
+                }
+            }
+            describeConfigs(.metrics(node)) { result in
+                note { reports[index].metrics = (try? result.get()) ?? [] }
+            }
+        }
+    }
+
+    /// Returns the sizes of the topics' partitions on their leaders. Partitions whose leader does not respond are left
+    /// out.
+    package func sizes(of topics: [TopicInfo], completion: @escaping ([ReplicaSize]) -> Void) {
+        var led: [NodeId: [TopicPartition]] = [:]
+        for topic in topics {
+            for partition in topic.partitions where partition.leader != .none {
+                led[partition.leader, default: []].append(TopicPartition(topic.name, partition.partition))
+            }
+        }
+        gather(led.sorted { $0.key < $1.key }, completion: completion) { led, done in
+            directories(of: led.key, holding: led.value) { result in
+                done(((try? result.get()) ?? []).flatMap(\.replicas))
+            }
+        }
+    }
+
+    /// Returns the log directories of a broker with their replicas of `partitions`.
+    private func directories(
+        of node: NodeId, holding partitions: [TopicPartition], completion: @escaping ResultHandler<[BrokerDirectory]>
+    ) {
+        let request = DescribeLogDirsRequest {
+            $0.topics = byTopic(partitions).map { topic in
+                DescribeLogDirsRequest.DescribableLogDirTopic {
+                    $0.topic = topic.topic
+                    $0.partitions = topic.numbers
+                }
+            }
+        }
+        send(request, to: .node(node), completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("broker \(node)")
+            return response.results.map(BrokerDirectory.init)
+        }
+    }
+}
+
+extension BrokerDirectory {
+    fileprivate init(_ directory: DescribeLogDirsResponse.DescribeLogDirsResult) {
+        self.init(
+            path: directory.logDir, failure: Admin.error(directory.errorCode, subject: directory.logDir, message: nil),
+            usableBytes: directory.usableBytes < 0 ? nil : directory.usableBytes,
+            totalBytes: directory.totalBytes < 0 ? nil : directory.totalBytes,
+            replicas: directory.topics.flatMap { topic in
+                // Don't count a future replica (a log directory move in progress) as a second replica.
+                topic.partitions.filter { !$0.isFutureKey }.map {
+                    ReplicaSize(partition: TopicPartition(topic.name, $0.partitionIndex), bytes: $0.partitionSize)
+                }
+            })
+    }
+}

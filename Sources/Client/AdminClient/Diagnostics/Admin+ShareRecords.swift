@@ -1,0 +1,114 @@
+// A Martlet-specific query for the state of a share group's unfinished records (Docs/decisions/0006). Each broker
+// reports on the partitions that it leads.
+
+package import Basics
+package import ClientCore
+import KafkaProtocol
+
+/// The records of a share group in one partition that are not finished.
+package struct ShareRecords: Hashable, Sendable {
+    /// The first record that is not finished.
+    package struct Oldest: Hashable, Sendable {
+        package var offset: Offset
+        /// Such as `acquired` or `delayed`.
+        package var state: String
+        package var deliveryCount: Int
+        /// The member that has acquired it, or empty.
+        package var member: String
+        /// Time until its lock or delay ends.
+        package var remaining: Duration
+    }
+
+    package var partition: TopicPartition
+    /// The number of records that have never been delivered.
+    package var undelivered = 0
+    /// The number of records currently acquired by members.
+    package var acquired = 0
+    /// The number of records available for redelivery after a failure.
+    package var available = 0
+    /// The records whose next delivery is not due yet.
+    package var delayed = 0
+    /// The number of records waiting to be dead-lettered.
+    package var archiving = 0
+    package var oldest: Oldest?
+    /// Why dead letters cannot be written, or nil.
+    package var problem: String?
+    /// Why undelivered records are not reaching members, or nil if they are.
+    package var stallReason: String?
+    /// The single active consumer, if the group has one.
+    package var active: String?
+    /// Descriptions of records discarded without a dead letter, one per cause.
+    package var losses: [String] = []
+    /// Whether a leader reported counts. If not, only `losses` is meaningful.
+    package var isCounted = false
+}
+
+extension Admin {
+    /// Returns the unfinished records of a group, by partition. Brokers of Apache Kafka do not report them.
+    package func shareRecords(of group: String, completion: @escaping ResultHandler<[ShareRecords]>) {
+        queryDiagnostics(of: { .shareRecords(group, $0) }, completion: sorting(by: \.partition, completion: completion))
+        { entries, _ in
+            ShareRecords.all(entries)
+        }
+    }
+}
+
+extension ShareRecords {
+    /// Parses the entries named "partition.NAME", "oldest.NAME", "problem.NAME", "standstill.NAME", "active.NAME" and
+    /// "lost.NAME". Ignores others, which come from newer releases.
+    static func all(_ entries: [ConfigEntry]) -> [ShareRecords] {
+        var found: [TopicPartition: ShareRecords] = [:]
+        for entry in entries {
+            guard let dot = entry.name.firstIndex(of: "."), let dash = entry.name.lastIndex(of: "-"), dot < dash,
+                let number = Int32(entry.name[entry.name.index(after: dash)...])
+            else { continue }
+            let partition = TopicPartition(String(entry.name[entry.name.index(after: dot)..<dash]), number)
+            let parts = (entry.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
+            switch entry.name[..<dot] {
+            case "partition": found[partition, default: ShareRecords(partition: partition)].setCounts(parts)
+            case "oldest": found[partition, default: ShareRecords(partition: partition)].oldest = Oldest(parts)
+            case "problem": found[partition, default: ShareRecords(partition: partition)].problem = entry.value
+            case "standstill": found[partition, default: ShareRecords(partition: partition)].stallReason = entry.value
+            case "active": found[partition, default: ShareRecords(partition: partition)].active = entry.value
+            case "lost": found[partition, default: ShareRecords(partition: partition)].addLoss(parts)
+            default: continue
+            }
+        }
+        return Array(found.values)
+    }
+
+    private mutating func addLoss(_ parts: [String]) {
+        guard parts.count >= 4, let count = Int(parts[1]) else { return }
+        let causes = [
+            "failed": "after \(parts[2]) deliveries", "expired": "by expiry", "overflow": "since the queue was full",
+        ]
+        let (subject, offsets) =
+            count == 1 ? ("1 record was", "offset") : ("\(count) records were", "the last at offsets")
+        losses.append(
+            "\(subject) given up \(causes[parts[0]] ?? "as \(parts[0])") without a dead letter (\(offsets) \(parts[3]))"
+                .printable)
+    }
+
+    private mutating func setCounts(_ parts: [String]) {
+        let numbers = parts.map { Int($0) ?? 0 }
+        guard numbers.count >= 7 else { return }
+        isCounted = true
+        undelivered = max(0, numbers[2] - numbers[1])
+        acquired = numbers[3]
+        available = numbers[4]
+        delayed = numbers[5]
+        archiving = numbers[6]
+    }
+}
+
+extension ShareRecords.Oldest {
+    fileprivate init?(_ parts: [String]) {
+        guard parts.count >= 5, let offset = Int64(parts[0]), let count = Int(parts[2]), let remaining = Int64(parts[4])
+        else {
+            return nil
+        }
+        self.init(
+            offset: Offset(offset), state: parts[1], deliveryCount: count, member: parts[3],
+            remaining: .milliseconds(remaining))
+    }
+}

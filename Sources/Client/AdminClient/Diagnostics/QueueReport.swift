@@ -1,0 +1,117 @@
+// Counts a queue's ready, acquired, delayed and dead-lettered messages, for the CLI and the console.
+
+import Basics
+package import ClientCore
+
+package struct QueueReport: Sendable {
+    /// The topic and group name prefix of queues created by `martlet queue`.
+    package static let prefix = "queue."
+    private static let queueKey = "martlet.queue"
+
+    package let topic: String
+    /// Nil while the queue has no leader that responds.
+    package private(set) var records: ShareRecords?
+    package private(set) var deadLetterTopic: String?
+    /// The number of dead letters not yet redriven. Nil if the queue keeps none.
+    package private(set) var deadLetterCount: Int64?
+
+    package var name: String { QueueReport.name(ofTopic: topic) }
+    package var readyCount: Int? { records.map { $0.undelivered + $0.available } }
+
+    package static func name(ofTopic topic: String) -> String {
+        topic.hasPrefix(prefix) ? String(topic.dropFirst(prefix.count)) : topic
+    }
+
+    /// Returns the queues among `topics`, or among all topics if it is nil.
+    package static func queues(among topics: [String]? = nil, client: some BlockingClient) throws(ClientError)
+        -> [TopicInfo]
+    {
+        let known: [TopicInfo] = try client.perform { admin, done in
+            if let topics { admin.describeTopics(topics, completion: done) } else { admin.listTopics(completion: done) }
+        }
+        var queues: [TopicInfo] = []
+        for part in Admin.chunks(of: known.filter { !$0.isInternal && $0.partitions.count == 1 }) {
+            let values: [String: String] = try client.perform {
+                $0.configs(part.map { .topic($0.name) }, key: queueKey, completion: $1)
+            }
+            queues += part.filter { values[$0.name]?.lowercased().contains("true") ?? false }
+        }
+        return queues
+    }
+
+    /// Queries the leaders of `queues`, with many queues per request.
+    package static func all(_ queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [QueueReport] {
+        var reports: [QueueReport] = []
+        for part in Admin.chunks(of: queues) {
+            let records = try records(of: part, client: client)
+            // A user who is not authorized for the group or dead-letter topic still gets the other counts.
+            let deadLetterTopics: [String: String]? = try? client.perform {
+                $0.configs(part.map { .group($0.name) }, key: DeadLetterTopic.nameKey, completion: $1)
+            }
+            let names = Set((deadLetterTopics ?? [:]).values.filter { !$0.isEmpty })
+            let dead = deadLetterCounts(names.sorted(), client: client)
+            reports += part.map { queue in
+                let topic = deadLetterTopics?[queue.name].flatMap { $0.isEmpty ? nil : $0 }
+                return QueueReport(
+                    topic: queue.name, records: records[queue.name], deadLetterTopic: topic,
+                    deadLetterCount: topic.flatMap { dead[$0] })
+            }
+        }
+        return reports
+    }
+
+    private static func records(of queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [String:
+        ShareRecords]
+    {
+        var found: [String: ShareRecords] = [:]
+        for (leader, led) in Dictionary(grouping: queues, by: \.partitions[0].leader) where leader != .none {
+            let entries: [String: [ConfigEntry]]
+            do throws(ClientError) {
+                entries = try client.perform {
+                    $0.configs(led.map { .shareRecords($0.name, leader) }, keys: nil, completion: $1)
+                }
+            } catch {
+                if error.isAuthorizationFailure { throw error }
+                continue
+            }
+            for queue in led {
+                let partition = TopicPartition(queue.name, 0)
+                found[queue.name] =
+                    ShareRecords.all(entries[queue.name] ?? []).first { $0.partition == partition }
+                    ?? ShareRecords(partition: partition)
+            }
+        }
+        // A leader has no in-flight state for a queue that is empty or not loaded yet, so use the log length.
+        let lengths = lengths(
+            of: found.filter { !$0.value.isCounted }.keys.sorted().map { TopicPartition($0, 0) }, client: client)
+        for (name, records) in found where !records.isCounted {
+            if let length = lengths[name] { found[name]?.undelivered = Int(length) } else { found[name] = nil }
+        }
+        return found
+    }
+
+    private static func deadLetterCounts(_ topics: [String], client: some BlockingClient) -> [String: Int64] {
+        guard !topics.isEmpty,
+            let known: [TopicInfo] = try? client.perform({ $0.describeTopics(topics, completion: $1) })
+        else {
+            return [:]
+        }
+        var counts = lengths(of: known.flatMap(\.topicPartitions), client: client)
+        for (topic, count) in counts where count > 0 {
+            counts[topic] = (try? DeadLetterTopic(topic, client: client))?.pendingCount ?? count
+        }
+        return counts
+    }
+
+    /// The number of offsets in the logs, by topic.
+    private static func lengths(of partitions: [TopicPartition], client: some BlockingClient) -> [String: Int64] {
+        guard !partitions.isEmpty else { return [:] }
+        let offsets = (try? client.offsets(partitions.with([.start, .end]), readsCommitted: true)) ?? []
+        var lengths: [String: Int64] = [:]
+        for found in offsets {
+            lengths[found.partition.topic, default: 0] += found.offset.rawValue * (found.spec == .end ? 1 : -1)
+        }
+        for found in offsets where found.error != nil { lengths[found.partition.topic] = nil }
+        return lengths.mapValues { max(0, $0) }
+    }
+}

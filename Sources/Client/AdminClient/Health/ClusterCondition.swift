@@ -1,0 +1,180 @@
+// Computes the list of cluster problems shared by `cluster health`, `doctor` and the console.
+//
+// To add a check, extend `checks`, or `MetricCheck.all` if it depends on a single broker metric.
+
+package import Basics
+package import ClientCore
+import Environment
+import KafkaProtocol
+
+package struct ClusterCondition: Sendable {
+    private static let checks: [@Sendable (ClusterCondition) -> [ClusterProblem]] = [
+        { $0.leaderlessQuorum }, { $0.offlinePartitions }, { $0.fencedBrokers }, { $0.silentVoters },
+        { $0.refusedWrites },
+        { $0.missingReplicas }, { $0.nodeProblems },
+    ]
+
+    package var nodes: [NodeInfo]
+    /// The metadata quorum's state, or the error if no leader described it.
+    package var quorum: Result<QuorumDescription, ClientError>
+    package var partitions: UnhealthyPartitions
+    package var reports: [NodeReport]
+    package let metrics: [NodeMetric]
+
+    /// If `partitions` is nil, the counts are taken from broker metrics.
+    package init(
+        nodes: [NodeInfo], quorum: Result<QuorumDescription, ClientError>, partitions: UnhealthyPartitions? = nil,
+        reports: [NodeReport] = [], metrics: [NodeMetric]? = nil
+    ) {
+        self.nodes = nodes
+        self.quorum = quorum
+        self.reports = reports
+        self.metrics = metrics ?? reports.flatMap(\.values)
+        self.partitions = partitions ?? UnhealthyPartitions(self.metrics)
+    }
+
+    /// Queries all brokers. The number of requests is independent of the number of topics.
+    package init(_ client: some BlockingClient) throws(ClientError) {
+        let nodes: [NodeInfo] = try client.perform { $0.describeNodes(completion: $1) }
+        let alive = nodes.alive
+        // Run both concurrently, because describing a leaderless quorum is slow.
+        let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call(within: .seconds(5))
+        {
+            admin, done in
+            var reports: [NodeReport]?
+            var quorum: Result<QuorumDescription, ClientError>?
+            func finish() { if let reports, let quorum { done((reports, quorum)) } }
+            admin.nodeReports(alive) {
+                reports = $0
+                finish()
+            }
+            admin.describeQuorum() {
+                quorum = $0
+                finish()
+            }
+        }
+        self.init(nodes: nodes, quorum: quorum, reports: reports)
+    }
+
+    /// All problems, the most severe first.
+    package var problems: [ClusterProblem] {
+        // Deduplicate cluster-wide problems that several nodes report.
+        var texts: Set<String> = []
+        let found = ClusterCondition.checks.flatMap { $0(self) }.filter { texts.insert($0.text).inserted }
+        return found.enumerated().sorted { ($1.element.severity, $0.offset) < ($0.element.severity, $1.offset) }.map(
+            \.element)
+    }
+
+    // MARK: The quorum
+
+    private var leaderlessQuorum: [ClusterProblem] {
+        // A broker that does not support the request may have a controller.
+        guard case .failure(let error) = quorum, !error.isUnsupported else { return [] }
+        guard !error.isAuthorizationFailure else {
+            let text = "the metadata quorum may have problems that you must not see"
+            return [
+                ClusterProblem(
+                    .warning, kind: ClusterProblem.hidden, text: text,
+                    remedy: "this needs the right to describe the cluster")
+            ]
+        }
+        return [ClusterProblem(.noQuorum, kind: "no-quorum", text: error.quorumText)]
+    }
+
+    private var silentVoters: [ClusterProblem] {
+        let silent = (try? quorum.get())?.silentVoters ?? []
+        return silent.map { voter in
+            ClusterProblem(
+                .degraded, kind: "silent-voter",
+                text: "voter \(voter) does not follow the leader of the metadata quorum",
+                remedy: isFenced(voter) ? nil : "look at the log of that node, and start it")
+        }
+    }
+
+    // MARK: Partitions
+
+    private var offlinePartitions: [ClusterProblem] {
+        guard partitions.offline.count > 0 else { return [] }
+        let rest = "no leader: nobody can read or write there"
+        return [
+            ClusterProblem(
+                .offline, kind: "offline-partition", of: partitions.offline, singular: "has \(rest)",
+                plural: "have \(rest)",
+                remedy: "start the brokers with the replicas")
+        ]
+    }
+
+    private var refusedWrites: [ClusterProblem] {
+        let count = Int(metrics.reduce(0) { $0 + ($1.name == "martlet_partitions_under_min_isr" ? $1.value : 0) })
+        guard count > 0 else { return [] }
+        return [
+            ClusterProblem(
+                .degraded, kind: "few-in-sync",
+                text:
+                    "\(counted(count, singular: "partition refuses", plural: "partitions refuse")) writes with acks=all: too few replicas are in sync"
+            )
+        ]
+    }
+
+    private var missingReplicas: [ClusterProblem] {
+        partitions.outOfSync.sorted { $0.key < $1.key }.map { node, lacking in
+            let rest = "the replica on broker \(node)"
+            return ClusterProblem(
+                .degraded, kind: "under-replicated", of: lacking, singular: "lacks \(rest)", plural: "lack \(rest)",
+                remedy: isFenced(node) ? nil : "the broker catches up, or its log says why not")
+        }
+    }
+
+    // MARK: Brokers
+
+    private func isFenced(_ node: NodeId) -> Bool { nodes.contains { $0.broker.id == node && $0.isFenced } }
+
+    private var fencedBrokers: [ClusterProblem] {
+        nodes.filter(\.isFenced).map { node in
+            ClusterProblem(
+                .degraded, kind: "fenced-broker",
+                text: "broker \(node.broker.id) is down: the controller gets no heartbeats from it",
+                remedy: "look at its log, and start it")
+        }
+    }
+
+    private var nodeProblems: [ClusterProblem] {
+        reports.flatMap(\.problems) + metrics.compactMap { ClusterProblem($0) }
+    }
+}
+
+extension ClusterProblem {
+    /// The problem kind for state that the client is not authorized to see.
+    package static let hidden = "hidden"
+}
+
+extension QuorumDescription {
+    /// A voter that has not fetched for this time counts as silent.
+    private static let maxTimeSinceFetch = Duration.seconds(10)
+
+    package var silentVoters: [NodeId] {
+        replicas.filter { replica in
+            replica.isVoter && (timeSinceLastFetch(replica).map { $0 > QuorumDescription.maxTimeSinceFetch } ?? true)
+        }.map(\.node)
+    }
+}
+
+extension ClientError {
+    /// Why the quorum is not described.
+    package var quorumText: String { isLeaderless ? "no controller leads the metadata quorum" : "\(self)" }
+
+    /// Whether the broker knows no leader of the quorum.
+    private var isLeaderless: Bool {
+        guard case .refused(let code, _) = self else { return false }
+        return [.notLeaderOrFollower, .leaderNotAvailable, .notController, .requestTimedOut].contains(code)
+    }
+
+    /// Whether the broker denied the request because the user lacks a permission.
+    package var isAuthorizationFailure: Bool {
+        guard case .refused(let code, _) = self else { return false }
+        return [
+            .topicAuthorizationFailed, .groupAuthorizationFailed, .clusterAuthorizationFailed,
+            .transactionalIdAuthorizationFailed,
+        ].contains(code)
+    }
+}

@@ -1,0 +1,72 @@
+// Something that is wrong with a cluster. `ClusterCondition` finds them; commands, the console and `doctor` print them.
+
+package import Basics
+import ClientCore
+
+package struct ClusterProblem: Hashable, Sendable {
+    package enum Severity: Int, Comparable, Sendable {
+        /// The cluster is still considered healthy.
+        case warning
+        /// The cluster is impaired, but clients can work.
+        case degraded
+        /// Some records cannot be written or read.
+        case offline
+        /// Nothing can change, since no controller leads the metadata quorum.
+        case noQuorum
+
+        package static func < (left: Severity, right: Severity) -> Bool { left.rawValue < right.rawValue }
+    }
+
+    package var severity: Severity
+    /// A stable name for programs, such as `offline-partition`.
+    package var kind: String
+    /// The problem description, without a final period.
+    package var text: String
+    /// How to fix it. Nil if another listed problem gives the remedy.
+    package var remedy: String?
+    /// The partitions, if the problem is one of partitions and their names are known.
+    package private(set) var partitions: [TopicPartition] = []
+    /// The description that follows a single partition's name.
+    private var partitionText = ""
+
+    package init(_ severity: Severity, kind: String, text: String, remedy: String? = nil) {
+        self.severity = severity
+        self.kind = kind
+        self.text = text
+        self.remedy = remedy
+    }
+
+    /// Creates a problem that affects partitions. `singular` and `plural` are the descriptions for one and for several
+    /// partitions.
+    package init(
+        _ severity: Severity, kind: String, of found: UnhealthyPartitions.Group, singular: String, plural: String,
+        remedy: String?
+    ) {
+        let name = found.count == 1 ? found.names.first.map { "\($0)" } : nil
+        let text =
+            name.map { "\($0) \(singular)" }
+            ?? counted(found.count, singular: "partition \(singular)", plural: "partitions \(plural)")
+        self.init(severity, kind: kind, text: text, remedy: remedy)
+        partitions = found.names
+        partitionText = singular
+    }
+
+    /// Splits a multi-partition problem into one per partition. Other problems are returned unchanged.
+    package var perPartition: [ClusterProblem] {
+        guard partitions.count > 1 else { return [self] }
+        return partitions.map { partition in
+            var problem = self
+            problem.text = "\(partition) \(partitionText)"
+            problem.partitions = [partition]
+            return problem
+        }
+    }
+
+    /// The problem with its remedy in one line, for a terminal.
+    package var line: String { text + (remedy.map { "; \($0)" } ?? "") }
+
+    /// The problem and remedy as full sentences.
+    package var sentences: String {
+        [text, remedy].compactMap { $0 }.map { $0.prefix(1).uppercased() + $0.dropFirst() + "." }.joined(separator: " ")
+    }
+}

@@ -1,0 +1,183 @@
+// Health checks based on a broker's own report: whether its log directories accept records, its logs are complete and
+// clients can connect. Add new metric checks to `MetricCheck.all`.
+
+import Basics
+import ClientCore
+
+/// A metric that indicates a problem while its value is in a range; nearly always above zero.
+private struct MetricCheck: Sendable {
+    var metric: String
+    var severity: ClusterProblem.Severity
+    var kind: String
+    /// The affected entity, or nil for the broker.
+    var subject: String?
+    /// The problem, after its subject. A label in braces stands for its value, `{value}` for that of the metric, and
+    /// `{time}` for that of a metric in seconds. `{s}` is an `s` unless the value is 1.
+    var text: String
+    /// How to fix it. Supports the same placeholders as `text`.
+    var remedy: String?
+    var applies: @Sendable (Double) -> Bool = { $0 > 0 }
+
+    private static let certificateMetric = "martlet_certificate_remaining_days"
+    private static let moreSpace = "delete records or topics, or enlarge the disk"
+
+    static let all = [
+        MetricCheck(
+            metric: "martlet_folder_full", severity: .offline, kind: "full-disk",
+            text: "rejects producers, since the disk of {folder} is full", remedy: moreSpace),
+        MetricCheck(
+            metric: "martlet_folder_nearly_full", severity: .degraded, kind: "nearly-full-disk",
+            text: "throttles producers, since the disk of {folder} is nearly full", remedy: moreSpace),
+        MetricCheck(
+            metric: "martlet_log_missing_records", severity: .degraded, kind: "missing-records",
+            text: "has lost records of {partition} at the offsets {offsets}", remedy: "see the log of the broker"),
+        MetricCheck(
+            metric: "martlet_late_transactions", severity: .warning, kind: "late-transaction",
+            text: "has {value} partition{s} with a hanging transaction",
+            remedy: "`martlet transaction find-hanging` names them"),
+        MetricCheck(
+            metric: certificateMetric, severity: .degraded, kind: "expired-certificate",
+            text: "has an expired certificate on the listener {listener}: clients cannot connect",
+            remedy: "replace the file, and send SIGHUP", applies: { $0 < 0 }),
+        MetricCheck(
+            metric: certificateMetric, severity: .warning, kind: "old-certificate",
+            text: "has a certificate on the listener {listener} that expires in {value} day{s}",
+            remedy: "replace the file, and send SIGHUP", applies: { (0...30).contains($0) }),
+        // Every upgraded node reports identical text, so duplicates collapse.
+        MetricCheck(
+            metric: "martlet_feature_waiting", severity: .warning, kind: "waiting-feature", subject: "the cluster",
+            text: "does not offer {feature} until {until}",
+            remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
+        MetricCheck(
+            metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves",
+            subject: "the balance",
+            text: "cannot make {value} move{s} away from lost or drained brokers",
+            remedy: "`martlet cluster balance` says why"),
+        MetricCheck(
+            metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
+            text: "has been unable to {operation} of {topic} for {time}", remedy: "the broker's log has the cause",
+            // A normal failover is shorter than this.
+            applies: { $0 >= 10 }),
+        MetricCheck(
+            metric: "martlet_delayed_lateness_seconds", severity: .degraded, kind: "late-records",
+            text: "has delayed records that are due for {time}",
+            remedy:
+                "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
+            applies: { $0 >= 60 }),
+        MetricCheck(
+            metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
+            text: "has a problem with the bucket: {cause}", remedy: "{remedy}",
+            // Allow time for a failed request to be retried.
+            applies: { $0 >= 3 }),
+        MetricCheck(
+            metric: "martlet_bucket_missing_records", severity: .degraded, kind: "missing-objects",
+            text: "finds {value} record{s} of topic {topic} neither on its disk nor in the bucket",
+            remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"
+        ),
+        MetricCheck(
+            metric: "martlet_bucket_lateness_seconds", severity: .degraded, kind: "late-uploads",
+            text: "is {time} late with the uploads of topic {topic}: a restore would miss more, and the disk fills",
+            remedy: "see its problems with the bucket, remote.log.manager.copy.max.bytes.per.second, and its log",
+            applies: { $0 >= 300 }),
+        MetricCheck(
+            metric: "martlet_bucket_unreadable_records", severity: .degraded, kind: "damaged-uploads",
+            text: "cannot upload {value} record{s} of topic {topic}, because its copy is damaged",
+            remedy: "its log names the partition: make another replica the leader, which then uploads its copy"),
+        MetricCheck(
+            metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects",
+            subject: "the bucket",
+            text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
+            remedy: "stop the copy or give it another rsm.config.key.prefix; the leader's log names the objects"),
+        MetricCheck(
+            metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
+            text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
+        MetricCheck(
+            metric: ClusterProblem.groupStallMetric, severity: .warning, kind: ClusterProblem.groupStall,
+            subject: "group {group}",
+            text: "has committed nothing of topic {topic} for {time}, though records wait",
+            remedy: "see `martlet group explain {group}`",
+            // Some groups commit once a minute.
+            applies: { $0 >= 120 }),
+        MetricCheck(
+            metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready",
+            subject: "group {group}",
+            text: "has had no tasks for {time} because of {reason}",
+            remedy: "`martlet group explain {group}` names the topics",
+            // Allow time for internal topics to be created.
+            applies: { $0 >= 30 }),
+        MetricCheck(
+            metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill",
+            subject: "group {group}",
+            text:
+                "gives its members nothing of topic {topic}: it has as many failed records as it may have, and all wait for their "
+                + "next try",
+            remedy: "`martlet group explain {group}` says until when; shorter martlet.share.retry.delays avoid it",
+            // A shorter stall would end before an operator could read the warning.
+            applies: { $0 >= 30 }),
+        MetricCheck(
+            metric: "martlet_share_unwritten_dead_letters", severity: .degraded,
+            kind: ClusterProblem.unwrittenDeadLetters,
+            subject: "group {group}",
+            text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
+            remedy: "`martlet group explain {group}` says why"),
+        MetricCheck(
+            metric: "martlet_share_failed_without_dead_letters", severity: .warning, kind: "lost-jobs",
+            subject: "group {group}",
+            text:
+                "has given up {value} record{s} of topic {topic} after the last delivery, and has no topic for dead letters",
+            remedy:
+                "`martlet group explain {group}` names them; `martlet group set {group} errors.deadletterqueue.topic.name=dlq.NAME` keeps the next"
+        ),
+    ]
+
+    /// Replaces the placeholders in `text` with values from `metric`. Shell-quotes labels if `isCommand` is set.
+    func fill(_ text: String, metric: NodeMetric, isCommand: Bool = false) -> String {
+        var text = text.replacing("{value}", with: "\(Int(metric.value))").replacing(
+            "{s}", with: metric.value == 1 ? "" : "s")
+        text = text.replacing("{time}", with: TimeExpression.text(.seconds(metric.value)))
+        // Substitute labels last, because their values may look like placeholders.
+        for (label, value) in metric.labels.sorted(by: { $0.key < $1.key }) {
+            text = text.replacing("{\(label)}", with: isCommand && label != "remedy" ? value.shellWord : value)
+        }
+        return text
+    }
+}
+
+extension ClusterProblem {
+    package static let groupStallMetric = "martlet_group_standstill_seconds"
+    /// The problem kind for a stalled group.
+    package static let groupStall = "group-standstill"
+    /// The problem kind for dead letters that cannot be written.
+    package static let unwrittenDeadLetters = "unwritten-dead-letters"
+
+    /// Returns nil if the metric indicates no problem.
+    package init?(_ metric: NodeMetric) {
+        guard let check = MetricCheck.all.first(where: { $0.metric == metric.name && $0.applies(metric.value) }) else {
+            return nil
+        }
+        self.init(
+            check.severity, kind: check.kind,
+            text: check.fill("\(check.subject ?? "broker \(metric.node)") \(check.text)", metric: metric),
+            remedy: check.remedy.map { check.fill($0, metric: metric, isCommand: true) })
+    }
+
+    fileprivate static func reportFailures(of report: NodeReport) -> [ClusterProblem] {
+        guard let failure = report.failure, !failure.isUnsupported, !failure.isAuthorizationFailure else { return [] }
+        let text = "broker \(report.node) does not report its log directories: \(failure)"
+        return [ClusterProblem(.degraded, kind: "silent-broker", text: text)]
+    }
+
+    fileprivate static func directories(of report: NodeReport) -> [ClusterProblem] {
+        report.directories.filter { $0.failure != nil }.map { directory in
+            let text = "log directory \(directory.path) of broker \(report.node) is offline"
+            return ClusterProblem(.degraded, kind: "offline-folder", text: text, remedy: "see the log of the broker")
+        }
+    }
+}
+
+extension NodeReport {
+    package var values: [NodeMetric] { metrics.map { NodeMetric(node, entry: $0) } }
+
+    /// Problems that metrics do not reveal.
+    var problems: [ClusterProblem] { ClusterProblem.reportFailures(of: self) + ClusterProblem.directories(of: self) }
+}

@@ -1,0 +1,102 @@
+// A group's lag per partition, in records and in time, and any stalls.
+
+package import Basics
+package import ClientCore
+import Environment
+
+package struct GroupLagReport: Sendable {
+    package struct Partition: Sendable {
+        package var partition: TopicPartition
+        package var position: ReadingPosition
+        /// For share groups, which finish records in any order, the number of those that are not finished.
+        package var unfinished: Int64?
+        /// The age of the first record that is not finished.
+        package var age: Duration?
+        /// Whether only transaction markers remain.
+        package var isCaughtUp = false
+        /// Nil for share groups: several members read a partition.
+        package var reader: DescribedMember?
+        /// Records per second. Nil until an earlier sample exists.
+        package var readRate: Double?
+        package var writeRate: Double?
+
+        package var lag: Int64 { isCaughtUp ? 0 : unfinished ?? position.lag }
+        /// Whether records are pending but the group has never committed. The lag may be misleading: a consumer with
+        /// `auto.offset.reset=latest` starts at the end, and only the consumer knows its policy.
+        package var isUnstarted: Bool { lag > 0 && position.committed == nil }
+        package var timeLeft: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
+    }
+
+    package var group: DescribedGroup
+    package var partitions: [Partition]
+    /// Nil if the coordinator keeps no history or the user is not authorized to see it.
+    package var history: GroupHistory?
+    /// The group's stalls, longest first.
+    package var stalls: [GroupStall] = []
+
+    package var lag: Int64 { partitions.reduce(0) { $0 + $1.lag } }
+    package var age: Duration? { partitions.compactMap(\.age).max() }
+    /// Members with partitions.
+    package var readers: Int { group.members.count { !$0.assigned.isEmpty } }
+    package var isPaused: Bool { history?.isPaused ?? false }
+    /// The time since the group has committed a new offset.
+    package var progress: Duration? {
+        partitions.compactMap { $0.position.committed == nil ? nil : history?.timeSinceProgress[$0.partition] }.min()
+    }
+    package var readRate: Double? { partitions.compactMap(\.readRate).reduce(nil) { ($0 ?? 0) + $1 } }
+    package var writeRate: Double? { partitions.compactMap(\.writeRate).reduce(nil) { ($0 ?? 0) + $1 } }
+    package var timeLeft: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
+    package var unstarted: [Partition] { partitions.filter(\.isUnstarted) }
+
+    /// The estimated time to catch up, or nil if the group is not catching up.
+    private static func time(for lag: Int64, readRate: Double?, writeRate: Double?) -> Duration? {
+        guard lag > 0 else { return .zero }
+        guard let readRate, let writeRate, readRate > writeRate * 1.02 else { return nil }
+        let seconds = Double(lag) / (readRate - writeRate)
+        return seconds < 1e8 ? .seconds(seconds) : nil
+    }
+
+    /// A non-empty `topics` limits the report to those topics.
+    package init(_ coordinator: Confined<CoordinatorClient>, client: some BlockingClient, topics: [String] = [])
+        throws(ClientError)
+    {
+        let found = try GroupPositions(coordinator, client: client, topics: topics)
+        group = found.group
+        history = found.history
+        partitions = found.positions.sorted { $0.key < $1.key }.map { partition, position in
+            Partition(
+                partition: partition, position: position, unfinished: found.unfinished[partition],
+                reader: found.group.type == "share" ? nil : found.group.reader(of: partition))
+        }
+        let ages = client.ages(of: partitions.filter { $0.lag > 0 }.map { ($0.partition, $0.position.next) })
+        for index in partitions.indices {
+            if partitions[index].lag == 0 { partitions[index].age = .zero }
+            guard let age = ages[partitions[index].partition] else { continue }
+            partitions[index].age = age ?? .zero
+            partitions[index].isCaughtUp = age == nil
+        }
+        guard group.type != "share" else { return }
+        // Members that have no tasks are not the cause of a stall.
+        guard let history, history.problem == nil else { return }
+        let unread = partitions.filter { $0.lag > 0 }.map {
+            UnreadPartition(partition: $0.partition, next: $0.position.next, age: $0.age, reader: $0.reader)
+        }
+        stalls = GroupStall.all(unread, history: history, now: found.historyTime)
+    }
+}
+
+extension BlockingClient {
+    /// Returns the age of the first record at or after each offset; nil if only markers of transactions follow.
+    /// Partitions that could not be read, and records without a timestamp, are left out.
+    package func ages(of offsets: [(partition: TopicPartition, offset: Offset)]) -> [TopicPartition: Duration?] {
+        call(within: min(timeout, .seconds(5))) { admin, done in
+            admin.recordTimes(offsets) { times in
+                let now = admin.client.environment.clock.wallClock
+                done(
+                    times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }.mapValues { time in
+                        time.map { .milliseconds(max(0, now.milliseconds - $0.milliseconds)) }
+                    })
+            }
+        }
+    }
+}

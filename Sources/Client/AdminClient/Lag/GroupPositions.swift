@@ -1,0 +1,66 @@
+// The position at which a group resumes reading each of its partitions. `ReadingPosition` defines which partitions are
+// included.
+
+package import Basics
+package import ClientCore
+import Environment
+
+package struct GroupPositions: Sendable {
+    package var group: DescribedGroup
+    package var positions: [TopicPartition: ReadingPosition]
+    /// Nil if the coordinator keeps no history or the user is not authorized to see it.
+    package var history: GroupHistory?
+    /// When the coordinator sent the history, by the clock of this client.
+    package var historyTime = Timestamp.none
+    /// For share groups, which finish records in any order, the number of those that are not finished.
+    package var unfinished: [TopicPartition: Int64] = [:]
+
+    /// Queries the group coordinator and the partition leaders. A non-empty `topics` limits the result to those topics.
+    /// Missing and unauthorized partitions are omitted.
+    package init(_ coordinator: Confined<CoordinatorClient>, client: some BlockingClient, topics: [String] = [])
+        throws(ClientError)
+    {
+        group = try client.perform { $0.describeGroup(coordinator.value, completion: $1) }
+        var offsets: [TopicPartition: Offset] = [:]
+        if group.type == "share" {
+            let shared: [ShareOffset] = try client.perform { $0.shareOffsets(coordinator.value, completion: $1) }
+            for item in shared {
+                // The first member decides where the group begins.
+                guard item.start >= .zero else { continue }
+                offsets[item.partition] = item.start
+                unfinished[item.partition] = item.lag
+            }
+        } else {
+            let committed: [CommittedOffset] = try client.perform {
+                $0.fetchOffsets(coordinator.value, partitions: nil, completion: $1)
+            }
+            for item in committed { offsets[item.partition] = item.offset }
+            history = try? client.perform { $0.groupHistory(coordinator.value, completion: $1) }
+            historyTime = client.call { client, done in done(client.environment.clock.wallClock) }
+        }
+        positions = [:]
+        let isWanted = { (topic: String) in topics.isEmpty || topics.contains(topic) }
+        let names = group.topics(withOffsets: Set(offsets.keys.map(\.topic)), history: history).filter(isWanted)
+            .sorted()
+        // Missing and unauthorized topics are described without partitions.
+        let described: [TopicInfo] =
+            names.isEmpty ? [] : try client.perform { $0.describeTopics(names, completion: $1) }
+        let partitions = Set(offsets.keys.filter { isWanted($0.topic) }).union(described.flatMap(\.topicPartitions))
+        let bounds = try client.bounds(of: partitions.sorted())
+        for partition in partitions {
+            guard let bounds = bounds[partition] else { continue }
+            positions[partition] = ReadingPosition(committed: offsets[partition], start: bounds.start, end: bounds.end)
+        }
+    }
+}
+
+extension DescribedGroup {
+    /// The topics of which the group reads all partitions.
+    package func topics(withOffsets committed: Set<String>, history: GroupHistory?) -> Set<String> {
+        // A share group has the offsets of all its partitions once it has begun. One without a type never had members.
+        guard type != "share", !protocolType.isEmpty || !members.isEmpty else { return [] }
+        let subscribed = members.flatMap { $0.subscription + $0.assigned.map(\.topic) }
+        // The history includes topics read by members that left before their first commit.
+        return committed.union(subscribed).union((history?.timeSinceProgress ?? [:]).keys.map(\.topic))
+    }
+}

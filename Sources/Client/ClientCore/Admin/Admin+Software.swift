@@ -1,0 +1,34 @@
+// Finds out whether a broker runs Apache Kafka, which logs an error for each request with one of Martlet's own resource
+// types.
+
+package import Basics
+import KafkaProtocol
+
+extension Admin {
+    /// Every Martlet release has this broker setting, and Apache Kafka does not.
+    private static let martletSetting = "log.durability"
+
+    /// Reports whether the broker runs Apache Kafka. Reports false if that cannot be determined.
+    package func runsKafka(_ node: NodeId, completion: @escaping ResultHandler<Bool>) {
+        guard !client.martletBrokers.contains(node) else { return completion(.success(false)) }
+        client.request(DescribeClusterRequest { $0.includeSoftware = true }, to: .node(node), deadline: deadline) {
+            result in
+            switch result {
+            case .failure(let error): completion(error.isUnsupported ? .success(true) : .failure(error))
+            case .success(let response) where response.isMartlet:
+                client.martletBrokers.insert(node)
+                completion(.success(false))
+            case .success:
+                // Older releases of Martlet can be recognized only by a request that needs a permission.
+                let broker = ConfigResource.broker(node)
+                let request = DescribeConfigsRequest([(broker.type, broker.name)], keys: [Admin.martletSetting])
+                send(request, to: .node(node), completion: completion) { response in
+                    response.results.first.map {
+                        !$0.errorCode.isError && !$0.configs.contains { $0.name == Admin.martletSetting }
+                    }
+                        ?? false
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+// The errors of a client's operations.
+
+import Environment
+package import KafkaConnection
+package import KafkaProtocol
+
+/// Gets the result of an operation.
+package typealias ResultHandler<Value> = (Result<Value, ClientError>) -> Void
+
+/// Why one attempt of an operation failed.
+package enum AttemptError: Error, Hashable, Sendable, CustomStringConvertible {
+    case channel(ChannelError)
+    /// A human-readable reason, such as an error code's message.
+    case other(String)
+
+    package var description: String {
+        switch self {
+        case .channel(let error): "\(error)"
+        case .other(let reason): reason
+        }
+    }
+
+    /// Whether a broker accepted the connection but did not respond.
+    package var isResponseTimeout: Bool {
+        if case .channel(.timedOut) = self { true } else { false }
+    }
+
+    /// Whether a broker rejected the username or password.
+    package var isAuthenticationFailure: Bool {
+        if case .channel(let error) = self { error.isAuthenticationFailure } else { false }
+    }
+}
+
+/// Why an operation of the client failed.
+package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// The deadline has passed. `last` is the error of the last attempt, if there was one. The text names the
+    /// operation; it is empty where `last` says enough.
+    case timedOut(String, last: AttemptError?)
+    /// The connection failed, and a retry cannot help.
+    case channel(ChannelError)
+    /// A broker returned an error code. The string is a human-readable message.
+    case refused(ErrorCode, String)
+    /// The request is invalid, for example because the topic does not have the partition.
+    case invalid(String)
+    /// Too many records or commits are pending. `Producer.whenCapacityAvailable` reports when the producer has capacity
+    /// again.
+    case bufferFull
+    /// The client was closed.
+    case closed
+
+    package var description: String {
+        switch self {
+        case .timedOut("", let last?): "\(last)"
+        case .timedOut(let subject, let last): (last.map { "\($0); " } ?? "") + "\(subject) took too long"
+        case .channel(let error): "\(error)"
+        case .refused(let code, let text): text.isEmpty ? "\(code): \(code.message)" : "\(text) (\(code))"
+        case .invalid(let reason): reason
+        case .bufferFull: "too many records or commits are waiting; try again when some have a result"
+        case .closed: "the client is closed"
+        }
+    }
+
+    /// The underlying connection error, if any.
+    package var connectionError: ChannelError? {
+        switch self {
+        case .channel(let error), .timedOut(_, .channel(let error)?): error
+        default: nil
+        }
+    }
+
+    /// Whether the broker does not support the request.
+    package var isUnsupported: Bool {
+        switch self {
+        case .channel(.unsupported), .refused(.unsupportedVersion, _): true
+        default: false
+        }
+    }
+
+    /// The error of a request that had no response until its deadline.
+    static func timedOut(_ key: ApiKey, last: AttemptError?) -> ClientError {
+        .timedOut(last == nil ? "\(key)" : "", last: last)
+    }
+
+    /// Makes an error with the broker's message, or with the general text of the code if there is no message.
+    package static func refused(_ code: ErrorCode, subject: String, message: String?) -> ClientError {
+        .refused(code, "\(subject): \(message.flatMap { $0.isEmpty ? nil : $0 } ?? code.message)")
+    }
+}
+
+extension ErrorCode {
+    /// Throws if the code is an error. `subject` names the requested resource, and `message` is the broker's error
+    /// message.
+    package func check(_ subject: String, message: String? = nil) throws(ClientError) {
+        if isError { throw .refused(self, subject: subject, message: message) }
+    }
+}

@@ -1,0 +1,244 @@
+// Fetch requests of a consumer and their responses. The consumer uses no fetch sessions: they save little for a client
+// that reads few partitions (KIP-227).
+
+import Basics
+import Bytes
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Records
+
+extension Consumer {
+    func scheduleFetches() {
+        guard !isScheduled, !isClosed else { return }
+        isScheduled = true
+        loop.runNext { self.startFetches() }
+    }
+
+    /// Sends all fetches that are due.
+    private func startFetches() {
+        isScheduled = false
+        guard !isClosed, bufferedBytes < settings.bufferBytes else { return }
+        let now = loop.now
+        var wakeAt = Instant.distantFuture
+        var missing: Set<String> = []
+        var byNode: [(node: NodeId, partitions: [TopicPartition])] = []
+        for partition in fetchOrder {
+            guard let state = assigned[partition], !state.isPaused, !state.isInFlight else { continue }
+            if let stop = state.stop, state.position >= stop { continue }
+            guard state.retryAt <= now else {
+                wakeAt = min(wakeAt, state.retryAt)
+                continue
+            }
+            guard let node = state.preferredReplica ?? client.metadata.leader(of: partition) else {
+                missing.insert(partition.topic)
+                retryLater(partition)
+                continue
+            }
+            guard !fetching.contains(node) else { continue }
+            if let index = byNode.firstIndex(where: { $0.node == node }) {
+                byNode[index].partitions.append(partition)
+            } else {
+                byNode.append((node, [partition]))
+            }
+        }
+        for (node, partitions) in byNode { fetch(partitions, from: node) }
+        if !missing.isEmpty { refreshLeaders(missing.sorted()) }
+        timer.set(wakeAt)
+    }
+
+    /// Refreshes the leaders of the topics. Fails the partitions of any topic that has a non-retriable error.
+    private func refreshLeaders(_ topics: [String]) {
+        client.refreshMetadata(topics: topics, deadline: loop.now + .seconds(30)) { [self] result in
+            if case .success(let metadata) = result {
+                for partition in fetchOrder where topics.contains(partition.topic) {
+                    guard let topic = metadata[partition.topic], topic.error.isError, !topic.error.isRetriable else {
+                        continue
+                    }
+                    fail(partition, error: .refused(topic.error, subject: "topic '\(partition.topic)'", message: nil))
+                }
+            }
+            scheduleFetches()
+        }
+    }
+
+    private func retryLater(_ partition: TopicPartition) {
+        guard var state = assigned[partition] else { return }
+        state.failures += 1
+        state.retryAt = loop.now + .milliseconds(min(1000, 50 << min(state.failures, 5)))
+        state.preferredReplica = nil
+        assigned[partition] = state
+    }
+
+    private func fail(_ partition: TopicPartition, error: ClientError) {
+        unassign(partition)
+        emit(.failed(partition, error))
+    }
+
+    // MARK: Requests
+
+    private func fetch(_ partitions: [TopicPartition], from node: NodeId) {
+        guard let channel = client.channel(to: node) else {
+            for partition in partitions { retryLater(partition) }
+            return refreshLeaders(Array(Set(partitions.map(\.topic))).sorted())
+        }
+        fetching.insert(node)
+        var requested: [TopicPartition: Offset] = [:]
+        for partition in partitions {
+            assigned[partition]?.isInFlight = true
+            requested[partition] = assigned[partition]?.position
+        }
+        let request = request(for: partitions)
+        channel.send(request, timeout: settings.fetchWait + client.settings.requestTimeout) { [self] result in
+            fetching.remove(node)
+            for partition in partitions { assigned[partition]?.isInFlight = false }
+            guard !isClosed else { return }
+            switch result {
+            case .success(let response): handleResponse(response, requested: requested)
+            case .failure(let error) where error.isRetriable:
+                for partition in partitions { retryLater(partition) }
+                refreshLeaders(Array(Set(partitions.map(\.topic))).sorted())
+            case .failure(let error): for partition in partitions { fail(partition, error: .channel(error)) }
+            }
+            scheduleFetches()
+        }
+    }
+
+    private func request(for partitions: [TopicPartition]) -> FetchRequest {
+        let states = partitions.compactMap { partition in assigned[partition].map { (partition, $0) } }
+        return FetchRequest {
+            $0.maxWaitMs = Int32(clamping: settings.fetchWait.wholeMilliseconds)
+            $0.minBytes = Int32(clamping: settings.minFetchBytes)
+            $0.maxBytes = Int32(clamping: settings.maxFetchBytes)
+            $0.isolationLevel = settings.readsCommitted ? 1 : 0
+            $0.rackId = settings.rack
+            $0.topics = byTopic(states).map { topic in
+                let known = client.metadata[topic.name]
+                return FetchRequest.FetchTopic {
+                    $0.topic = topic.name
+                    $0.topicId = known?.id ?? .zero
+                    $0.partitions = topic.items.map { number, state in
+                        FetchRequest.FetchPartition {
+                            $0.partition = number
+                            // With the epoch, a former or future leader rejects the request (KIP-320).
+                            $0.currentLeaderEpoch = known?[number]?.leaderEpoch.rawValue ?? -1
+                            $0.fetchOffset = state.position.rawValue
+                            $0.partitionMaxBytes = Int32(clamping: settings.maxPartitionBytes)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    // MARK: Responses
+
+    private func handleResponse(_ response: FetchResponse, requested: [TopicPartition: Offset]) {
+        if response.errorCode.isError {
+            for partition in requested.keys.sorted() { handleError(partition, code: response.errorCode, hint: nil) }
+            return
+        }
+        for topic in response.responses {
+            let name = topic.topic.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.topic
+            for partition in topic.partitions {
+                let key = TopicPartition(name, partition.partitionIndex)
+                // A seek may have changed the position since the request.
+                guard let offset = requested[key], let state = assigned[key], state.position == offset else { continue }
+                if partition.errorCode.isError {
+                    handleError(
+                        key, code: partition.errorCode,
+                        hint: LeaderHint(partition.currentLeader, endpoints: response.nodeEndpoints))
+                } else {
+                    accept(partition, key: key, before: state)
+                }
+            }
+        }
+        // The first partition of a request gets a batch of any size; the others share the remaining bytes (KIP-74). So
+        // the partitions that got records go to the end.
+        let isServed = { [assigned] (key: TopicPartition) in
+            requested[key].map { assigned[key]?.position != $0 } ?? false
+        }
+        fetchOrder = fetchOrder.filter { !isServed($0) } + fetchOrder.filter(isServed)
+    }
+
+    private func accept(_ item: FetchResponse.PartitionData, key: TopicPartition, before: PartitionState) {
+        var state = before
+        state.failures = 0
+        if item.preferredReadReplica >= 0 { state.preferredReplica = NodeId(item.preferredReadReplica) }
+        let records: FetchedRecords
+        do throws(ClientError) {
+            records = try FetchedRecords(key, from: state.position, item: item)
+        } catch {
+            return fail(key, error: error)
+        }
+        let end = settings.readsCommitted && item.lastStableOffset >= 0 ? item.lastStableOffset : item.highWatermark
+        if records.next > state.position {
+            state.hasReportedEnd = false
+            state.position = records.next
+            assigned[key] = state
+            bufferedBytes += records.batches.count
+            emit(.records(records))
+        } else {
+            assigned[key] = state
+        }
+        guard var now = assigned[key], !now.hasReportedEnd, now.position >= Offset(end) else { return }
+        now.hasReportedEnd = true
+        assigned[key] = now
+        emit(.end(key, now.position))
+    }
+
+    private func handleError(_ key: TopicPartition, code: ErrorCode, hint: LeaderHint?) {
+        if code == .offsetOutOfRange { return outOfRange(key) }
+        // Retrying cannot fix a batch that is corrupt on the leader. Kafka's Java consumer also fails here.
+        let mayRetry = code.isRetriable && (code != .corruptMessage || assigned[key]?.preferredReplica != nil)
+        guard mayRetry || code == .unknownTopicId || code == .fencedLeaderEpoch else {
+            return fail(key, error: .refused(code, subject: "\(key)", message: nil))
+        }
+        retryLater(key)
+        if let hint, client.metadata.applyLeaderHint(hint, of: key) {
+            assigned[key]?.retryAt = loop.now
+        } else if code.refreshesMetadata || code == .unknownTopicId {
+            refreshLeaders([key.topic])
+        }
+    }
+
+    /// Applies the out-of-range policy, but only after confirming the log's bounds with the current leader. A leader
+    /// that does not know the high watermark yet may return this error for a valid offset.
+    private func outOfRange(_ key: TopicPartition) {
+        guard let wanted = assigned[key]?.position else { return }
+        assigned[key]?.isInFlight = true
+        let specs: [OffsetSpec] = [.start, .end]
+        let admin = Admin(client, timeout: .seconds(30))
+        admin.listOffsets(specs.map { (key, $0) }, readsCommitted: settings.readsCommitted) {
+            [self] result in
+            guard var state = assigned[key], !isClosed else { return }
+            state.isInFlight = false
+            assigned[key] = state
+            // A seek has changed the position since the request.
+            guard state.position == wanted else { return scheduleFetches() }
+            guard case .success(let found) = result, found.count == 2, found[0].error == nil, found[1].error == nil
+            else {
+                retryLater(key)
+                return scheduleFetches()
+            }
+            let start = found[0].offset
+            let end = found[1].offset
+            guard wanted < start || wanted > end else {
+                retryLater(key)
+                return scheduleFetches()
+            }
+            let target: Offset
+            switch settings.outOfRange {
+            case .earliest: target = start
+            case .latest: target = end
+            case .nearest: target = wanted < start ? start : end
+            case .fail:
+                return fail(
+                    key, error: .refused(.offsetOutOfRange, subject: "\(key) at offset \(wanted)", message: nil))
+            }
+            assigned[key]?.position = target
+            emit(.reset(key, from: wanted, to: target))
+            scheduleFetches()
+        }
+    }
+}

@@ -1,0 +1,300 @@
+// A consumer that shares topics with the other members of its group. The membership decides which partitions it reads,
+// a `Consumer` reads them, and the group's consumer commits the processed offsets.
+//
+// Rule: an offset is committed only when all records below it are processed: when the reader has released their
+// batches, or reported them in `ReadingProgress`. Before the member revokes a partition, it waits for the readers'
+// batches and commits. So each record is processed at least once, and again only after a failure.
+//
+// Owner: the client's event loop. Offsets are in `GroupConsumer+Offsets`, the state of each partition in
+// `GroupConsumer+Owned`.
+
+package import Basics
+import Environment
+import KafkaProtocol
+
+/// A consumer in a group.
+package final class GroupConsumer {
+    /// An event for the owner of the consumer, inside the client's event loop.
+    package enum Event: Sendable {
+        /// Batches to process. The owner must `release` them afterwards.
+        case records(FetchedRecords)
+        /// The reader has reached the end of the partition.
+        case end(TopicPartition, Offset)
+        /// Reading begins at these offsets.
+        case assigned([(partition: TopicPartition, offset: Offset)])
+        /// The member revokes these partitions as soon as the owner has released their batches.
+        case revoking([TopicPartition])
+        /// The member does not have these partitions any more. If they are lost, other members may read them already,
+        /// and their offsets cannot be committed.
+        case revoked([TopicPartition], isLost: Bool)
+        case committed([TopicPartition: Offset])
+        case commitFailed(ClientError)
+        /// The consumer has stopped.
+        case failed(ClientError)
+    }
+
+    /// A commit that was not sent yet.
+    struct PendingCommit {
+        var offsets: [TopicPartition: Offset]
+        var member: MemberIdentity
+        /// The consumer's `lossCount` when the commit was requested.
+        var lossCount: Int
+        var deadline: Instant
+        var completion: ResultHandler<Void>
+    }
+
+    /// Limit of commits that were not sent yet. Further commits fail.
+    static let maxCommits = 10_000
+
+    package let client: ClusterClient
+    package let settings: GroupConsumerSettings
+    package var onEvent: ((Event) -> Void)?
+    let coordinator: CoordinatorClient
+    let consumer: Consumer
+    let membership: any Membership
+    var owned: [TopicPartition: OwnedPartition] = [:]
+    /// Revocations in progress. Each completes when readers have released all batches of its partitions.
+    private var revocations: [Revocation] = []
+    /// Offsets that take effect when the current transaction commits.
+    var inTransaction: [TopicPartition: Offset] = [:]
+    /// The producer of that transaction.
+    var transactionalProducer: Producer?
+    var commits: [PendingCommit] = []
+    var isCommitting = false
+    /// Assigned partitions whose reading begins when no commit is in flight.
+    var partitionsAwaitingCommit: [[TopicPartition]] = []
+    /// Counts the losses of all partitions. Responses to requests from before a loss are ignored.
+    private(set) var lossCount = 0
+    private var commitTimer: TimerToken?
+    private(set) var isClosed = false
+
+    private final class Revocation {
+        var partitions: Set<TopicPartition>
+        /// Whether the membership ends afterwards, also if the member loses the partitions before.
+        let isLast: Bool
+        var done: (() -> Void)?
+
+        init(_ partitions: Set<TopicPartition>, isLast: Bool, done: @escaping () -> Void) {
+            self.partitions = partitions
+            self.isLast = isLast
+            self.done = done
+        }
+    }
+
+    package init(_ client: ClusterClient, settings: GroupConsumerSettings) {
+        self.client = client
+        self.settings = settings
+        coordinator = CoordinatorClient(client, key: settings.group)
+        consumer = Consumer(client, settings: settings.fetch)
+        switch settings.groupProtocol {
+        case .classic:
+            let classic = ClassicMembership(client, coordinator: coordinator, settings: settings)
+            membership = classic
+            classic.owner = self
+        case .consumer:
+            let member = ConsumerProtocolMembership(client, coordinator: coordinator, settings: settings)
+            membership = member
+            member.owner = self
+        }
+    }
+
+    var loop: any EventLoop { client.loop }
+
+    /// Joins the group.
+    package func start() {
+        loop.assertInside()
+        consumer.onEvent = { [weak self] event in self?.handleEvent(event) }
+        let topics = settings.topicPattern == nil ? settings.topics : nil
+        client.refreshMetadata(topics: topics, deadline: loop.now + .seconds(30)) { [weak self] result in
+            guard let self, !isClosed else { return }
+            if case .failure(let error) = result { return membershipFailed(error) }
+            membership.start()
+            scheduleCommit()
+        }
+    }
+
+    /// The identity under which the consumer commits.
+    package var identity: MemberIdentity { membership.identity }
+    package var assignment: [TopicPartition] { owned.keys.sorted() }
+
+    // MARK: Reading
+
+    private func handleEvent(_ event: Consumer.Event) {
+        switch event {
+        case .records(var records):
+            owned[records.partition]?.trackDelivery(&records)
+            onEvent?(.records(records))
+        case .end(let partition, let offset): onEvent?(.end(partition, offset))
+        case .reset(let partition, _, let offset): owned[partition]?.reset(to: offset)
+        case .failed(_, let error): fail(error)
+        }
+    }
+
+    /// Releases the memory of batches and records their progress, so that their offsets can be committed.
+    ///
+    /// - Parameter isFinished: false if the reader has skipped some records; then only its `ReadingProgress` counts.
+    package func release(_ records: FetchedRecords, isFinished: Bool = true) {
+        if isFinished { records.progress?.finish(upTo: records.next) }
+        owned[records.partition]?.release(records)
+        consumer.release(records)
+        finishRevocations()
+    }
+
+    /// Returns whether the member has had the partition without interruption since it fetched the records of
+    /// `progress`.
+    package func hasKept(_ partition: TopicPartition, since progress: ReadingProgress?) -> Bool {
+        guard let progress else { return false }
+        return owned[partition]?.ownership === progress.ownership
+    }
+
+    /// Pauses or resumes the fetching of a partition, which stays assigned.
+    package func setPaused(_ partition: TopicPartition, isPaused: Bool) {
+        owned[partition]?.isPaused = isPaused
+        consumer.setPaused(partition, isPaused: isPaused)
+    }
+
+    /// Continues at another offset. The next commit stores it, even if no record was processed since.
+    package func seek(_ partition: TopicPartition, to offset: Offset) {
+        guard let state = owned[partition] else { return }
+        guard state.processed != nil else {
+            owned[partition]?.pendingSeek = offset
+            return
+        }
+        owned[partition]?.seek(to: offset)
+        // An abort undoes a seek in the transaction, and no earlier one.
+        if inTransaction[partition] == nil { owned[partition]?.restart = offset }
+        consumer.seek(partition, to: offset)
+    }
+
+    // MARK: Periodic commits
+
+    private func scheduleCommit() {
+        guard let interval = settings.commitInterval, !isClosed else { return }
+        commitTimer = loop.schedule(at: loop.now + interval) { [weak self] in
+            guard let self else { return }
+            // If a commit is in flight, wait for the next interval.
+            if !isCommitting { commit { _ in } }
+            scheduleCommit()
+        }
+    }
+
+    // MARK: Closing
+
+    /// Commits the processed offsets if auto-commit is enabled, then leaves the group. No further events are emitted.
+    package func close(deadline: Instant, completion: @escaping () -> Void) {
+        guard !isClosed else { return completion() }
+        isClosed = true
+        onEvent = nil
+        for state in owned.values { state.withdraw() }
+        if let commitTimer { loop.cancel(commitTimer) }
+        let leave = { [self] in
+            membership.leave(deadline: deadline) { [self] in
+                consumer.close()
+                coordinator.close()
+                completion()
+            }
+        }
+        guard settings.commitInterval != nil else { return leave() }
+        commit(deadline: deadline) { _ in leave() }
+    }
+
+    /// Revokes all partitions, leaves the group and then reports the error.
+    func fail(_ error: ClientError) {
+        drain(assignment, isLast: true) { [weak self] in
+            guard let self else { return }
+            let report = onEvent
+            close(deadline: loop.now + .seconds(10)) { report?(.failed(error)) }
+        }
+    }
+}
+
+extension GroupConsumer: MembershipOwner {
+    /// Time that a revocation waits for the readers. A classic member may send no heartbeats meanwhile, so its session
+    /// must not expire.
+    private var revocationTimeout: Duration {
+        let half = settings.rebalanceTimeout / 2
+        return settings.groupProtocol == .classic ? min(half, settings.sessionTimeout / 2) : half
+    }
+
+    func revoke(_ partitions: [TopicPartition], isLost: Bool, done: @escaping () -> Void) {
+        guard !isLost else { return dropPartitions(done) }
+        let lossCount = lossCount
+        drain(partitions) { [weak self] in
+            guard let self else { return }
+            let finish = { [self] in
+                guard lossCount == self.lossCount else { return }
+                let revoked = partitions.filter { owned[$0] != nil }
+                for partition in revoked {
+                    owned[partition] = nil
+                    inTransaction[partition] = nil
+                }
+                if !revoked.isEmpty { onEvent?(.revoked(revoked, isLost: false)) }
+                done()
+            }
+            guard settings.commitInterval != nil else { return finish() }
+            commit(only: Set(partitions)) { _ in finish() }
+        }
+    }
+
+    /// Stops reading `partitions`. `done` is called when readers hold no batch of them, or after `revocationTimeout`.
+    private func drain(_ partitions: [TopicPartition], isLast: Bool = false, done: @escaping () -> Void) {
+        for partition in partitions {
+            consumer.unassign(partition)
+            owned[partition]?.isRevoking = true
+            owned[partition]?.withdraw()
+        }
+        onEvent?(.revoking(partitions))
+        let entry = Revocation(Set(partitions), isLast: isLast, done: done)
+        revocations.append(entry)
+        _ = loop.schedule(at: loop.now + revocationTimeout) { [weak self] in self?.finishRevocation(entry) }
+        finishRevocations()
+    }
+
+    /// Drops all partitions, also those being revoked: other members may have them already.
+    private func dropPartitions(_ done: () -> Void) {
+        lossCount += 1
+        let last = revocations.first(where: \.isLast)
+        for entry in revocations where entry !== last { entry.done = nil }
+        revocations = []
+        partitionsAwaitingCommit = []
+        let lost = owned.keys.sorted()
+        for partition in lost {
+            consumer.unassign(partition)
+            owned[partition]?.withdraw()
+        }
+        owned = [:]
+        inTransaction = [:]
+        if !lost.isEmpty { onEvent?(.revoked(lost, isLost: true)) }
+        if let last { finishRevocation(last) } else { done() }
+    }
+
+    private func finishRevocations() {
+        for entry in revocations where entry.partitions.allSatisfy({ owned[$0]?.unreleasedCount ?? 0 == 0 }) {
+            finishRevocation(entry)
+        }
+    }
+
+    private func finishRevocation(_ entry: Revocation) {
+        revocations.removeAll { $0 === entry }
+        let done = entry.done
+        entry.done = nil
+        done?()
+    }
+
+    func assign(_ partitions: [TopicPartition]) {
+        for partition in partitions { owned[partition] = OwnedPartition() }
+        begin(partitions)
+    }
+
+    func membershipFailed(_ error: ClientError) {
+        guard !isClosed else { return }
+        isClosed = true
+        for state in owned.values { state.withdraw() }
+        if let commitTimer { loop.cancel(commitTimer) }
+        consumer.close()
+        coordinator.close()
+        let report = onEvent
+        onEvent = nil
+        report?(.failed(error))
+    }
+}

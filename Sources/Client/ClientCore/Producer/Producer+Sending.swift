@@ -1,0 +1,284 @@
+// Produce requests and their responses. A request has at most one batch of each partition.
+//
+// Order: the batches of a partition are sent in the order of their numbers, and repeated batches go first. With a
+// producer id several batches may be in flight: the broker rejects those that arrive too early, so the log has the
+// order of `send`. A broker that does not know the producer accepts any first number (KIP-360), so the first batch is
+// sent alone. Without a producer id, a partition that has failed sends one batch at a time until one succeeds.
+
+import Basics
+import Bytes
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Records
+
+extension Producer {
+    /// Runs `drain` in the next step of the event loop.
+    func scheduleDrain() {
+        guard !isDraining else { return }
+        isDraining = true
+        loop.runNext { self.drain() }
+    }
+
+    /// Sends all batches that are due and sets the timer for the others.
+    private func drain() {
+        isDraining = false
+        let now = loop.now
+        var wakeAt = Instant.distantFuture
+        expire(at: now)
+        if transaction?.dropsRecords ?? false { discardWaiting() }
+        for queue in active where queue.isIdle { queue.isListed = false }
+        active.removeAll { !$0.isListed }
+        guard hasProducerId() else { return active.isEmpty ? () : timer.set(now + .milliseconds(500)) }
+        var requests: [(node: NodeId, batches: [(PartitionQueue, ClosedBatch)], bytes: Int)] = []
+        for queue in active {
+            closeIfDue(queue, now: now, wakeAt: &wakeAt)
+            splitKnownAsTooLarge(queue)
+            guard let first = queue.closed.first else { continue }
+            wakeAt = min(wakeAt, first.deadline)
+            if identity.isBroken, first.sequenceGeneration == nil { continue }
+            guard maySend(queue, now: now, wakeAt: &wakeAt), let leader = leader(of: queue, now: now, wakeAt: &wakeAt)
+            else { continue }
+            let index = requests.firstIndex { $0.node == leader }
+            if let index {
+                guard requests[index].bytes + first.bytes.count <= settings.requestBytes else { continue }
+                requests[index].batches.append((queue, queue.takeFirst()))
+                requests[index].bytes += first.bytes.count
+            } else if inFlight[leader, default: 0] < settings.maxInFlight {
+                requests.append((leader, [(queue, queue.takeFirst())], first.bytes.count))
+            }
+        }
+        for request in requests { send(request.batches, to: request.node) }
+        if !requests.isEmpty, active.contains(where: { !$0.closed.isEmpty }) { scheduleDrain() }
+        timer.set(wakeAt)
+    }
+
+    private func closeIfDue(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) {
+        guard let open = queue.open else { return }
+        let due = open.openedAt + settings.linger
+        if isFlushing || open.builder.byteCount >= batchBytes(of: queue) || (due <= now && queue.closed.isEmpty) {
+            close(queue)
+        } else if queue.closed.isEmpty {
+            wakeAt = min(wakeAt, due)
+        }
+    }
+
+    private func maySend(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> Bool {
+        if queue.retryAt > now {
+            wakeAt = min(wakeAt, queue.retryAt)
+            return false
+        }
+        return queue.inFlight == 0
+            || (queue.backoffFailures == 0 && (identity.current == nil || queue.isKnown(identity.generation)))
+    }
+
+    private func leader(of queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> NodeId? {
+        if let leader = client.metadata.leader(of: queue.partition), client.metadata.broker(leader) != nil {
+            return leader
+        }
+        queue.retryAt = now + .milliseconds(100)
+        wakeAt = min(wakeAt, queue.retryAt)
+        refresh(queue.partition.topic)
+        return nil
+    }
+
+    /// Requests the metadata of a topic, which may have got more partitions.
+    func refresh(_ topic: Topic) {
+        guard !topic.isRefreshing else { return }
+        topic.isRefreshing = true
+        refresh(topic.name) { topic.isRefreshing = false }
+    }
+
+    private func refresh(_ topic: String, done: @escaping () -> Void = {}) {
+        client.refreshMetadata(topics: [topic], deadline: loop.now + .seconds(30)) { [self] result in
+            if case .success(let metadata) = result, let info = metadata[topic], !info.error.isError,
+                let known = topics[topic]
+            {
+                updateTopic(known, info: info)
+            }
+            done()
+            scheduleDrain()
+        }
+    }
+
+    private func expire(at now: Instant) {
+        for queue in active {
+            if let open = queue.open, open.openedAt + settings.deliveryTimeout <= now { close(queue) }
+            for batch in queue.removeOverdue(at: now) {
+                if batch.sequenceGeneration != nil { identity.recordGap() }
+                fail(
+                    batch, queue: queue,
+                    error: queue.lastBrokerError ?? .timedOut("delivery to \(queue.partition)", last: queue.lastFailure)
+                )
+            }
+        }
+    }
+
+    // MARK: Requests
+
+    private func send(_ batches: [(PartitionQueue, ClosedBatch)], to node: NodeId) {
+        for (queue, batch) in batches {
+            queue.inFlight += 1
+            batch.attempts += 1
+            stamp(batch, queue: queue)
+        }
+        guard let channel = client.channel(to: node) else {
+            for (queue, batch) in batches {
+                requeue(batch, queue: queue, reason: .other("broker \(node) cannot be reached now"))
+            }
+            return
+        }
+        inFlight[node, default: 0] += 1
+        let request = request(of: batches)
+        let timeout = settings.requestTimeout + .seconds(1)
+        if settings.acks == 0 {
+            return channel.sendWithoutResponse(request, timeout: timeout) { [self] error in
+                inFlight[node, default: 1] -= 1
+                for (queue, batch) in batches {
+                    if let error {
+                        handleFailure(batch, queue: queue, error: error)
+                    } else {
+                        complete(batch, queue: queue, base: .none, appended: .none)
+                    }
+                }
+                scheduleDrain()
+            }
+        }
+        channel.send(request, timeout: timeout) { [self] result in
+            inFlight[node, default: 1] -= 1
+            switch result {
+            case .failure(let error): for (queue, batch) in batches { handleFailure(batch, queue: queue, error: error) }
+            case .success(let response): handleResponse(response, batches: batches)
+            }
+            scheduleDrain()
+        }
+    }
+
+    private func request(of batches: [(PartitionQueue, ClosedBatch)]) -> ProduceRequest {
+        transaction?.open()
+        return ProduceRequest {
+            $0.transactionalId = settings.transactionalId
+            $0.acks = settings.acks
+            $0.timeoutMs = Int32(clamping: settings.requestTimeout.wholeMilliseconds)
+            $0.topicData = byTopic(batches.map { ($0.partition, $1) }).map { topic in
+                ProduceRequest.TopicProduceData {
+                    $0.name = topic.name
+                    $0.topicId = client.metadata[topic.name]?.id ?? .zero
+                    $0.partitionData = topic.items.map { number, batch in
+                        ProduceRequest.PartitionProduceData {
+                            $0.index = number
+                            $0.records = .bytes(batch.bytes)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    private func handleResponse(_ response: ProduceResponse, batches: [(PartitionQueue, ClosedBatch)]) {
+        var items: [TopicPartition: ProduceResponse.PartitionProduceResponse] = [:]
+        for topic in response.responses {
+            let name = topic.name.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.name
+            for partition in topic.partitionResponses { items[TopicPartition(name, partition.index)] = partition }
+        }
+        for (queue, batch) in batches {
+            guard let item = items[queue.partition] else {
+                requeue(batch, queue: queue, reason: .other("the broker's response lacks \(queue.partition)"))
+                continue
+            }
+            handlePartitionResponse(
+                item, batch: batch, queue: queue,
+                hint: LeaderHint(item.currentLeader, endpoints: response.nodeEndpoints))
+        }
+    }
+
+    private func handlePartitionResponse(
+        _ item: ProduceResponse.PartitionProduceResponse, batch: ClosedBatch, queue: PartitionQueue, hint: LeaderHint
+    ) {
+        let code = item.errorCode
+        if !code.isError || code == .duplicateSequenceNumber {
+            return complete(
+                batch, queue: queue, base: Offset(item.baseOffset),
+                appended: Timestamp(milliseconds: item.logAppendTimeMs))
+        }
+        let waitsForEarlier =
+            code == .outOfOrderSequenceNumber && batch.sequenceGeneration != nil
+            && (queue.backoffFailures > 0 || identity.isBroken)
+        if code == .messageTooLarge || code == .recordListTooLarge {
+            guard batch.recordCount == 1 else { return split(batch, queue: queue) }
+        }
+        if code == .outOfOrderSequenceNumber, batch.attempts == 1, queue.isBehindUnsent(batch) {
+            // The batch was sent together with a batch that was too large. The broker has not stored it; it follows the
+            // parts of the other.
+            batch.attempts = 0
+            queue.inFlight -= 1
+            return queue.requeue(batch)
+        }
+        if code.isRetriable || code == .unknownTopicId || waitsForEarlier {
+            let isUpdated = client.metadata.applyLeaderHint(hint, of: queue.partition)
+            if !isUpdated, code.refreshesMetadata || code == .unknownTopicId { refresh(queue.partition.topic) }
+            requeue(batch, queue: queue, reason: .other("\(code)"))
+            queue.lastBrokerError = item.errorMessage.map { .refused(code, subject: "\(queue.partition)", message: $0) }
+            if isUpdated { queue.retryAt = loop.now }
+            return
+        }
+        queue.inFlight -= 1
+        if batch.sequenceGeneration != nil {
+            // Earlier batches of this partition may be stored: they keep their numbers until their responses arrive.
+            identity.recordGap()
+            if code != .outOfOrderSequenceNumber, batch.attempts == 1 { queue.recordGap(at: batch) }
+        }
+        if code == .messageTooLarge { return failTooLarge(batch, queue: queue) }
+        let detail = item.recordErrors.first?.batchIndexErrorMessage
+        fail(
+            batch, queue: queue,
+            error: .refused(code, subject: "\(queue.partition)", message: detail ?? item.errorMessage))
+    }
+
+    private func handleFailure(_ batch: ClosedBatch, queue: PartitionQueue, error: ChannelError) {
+        guard error.isRetriable else {
+            queue.inFlight -= 1
+            if batch.sequenceGeneration != nil { identity.recordGap() }
+            return fail(batch, queue: queue, error: .channel(error))
+        }
+        refresh(queue.partition.topic)
+        requeue(batch, queue: queue, reason: .channel(error))
+    }
+
+    /// Queues a batch for a retry after a backoff, until its deadline.
+    private func requeue(_ batch: ClosedBatch, queue: PartitionQueue, reason: AttemptError) {
+        queue.inFlight -= 1
+        queue.lastFailure = reason
+        queue.lastBrokerError = nil
+        var backoff = Backoff(from: .milliseconds(50), to: .seconds(1))
+        for _ in 0..<min(queue.backoffFailures, 10) { _ = backoff.next(&random) }
+        queue.backoffFailures += 1
+        queue.retryAt = loop.now + backoff.next(&random)
+        queue.requeue(batch)
+        scheduleDrain()
+    }
+
+    private func complete(_ batch: ClosedBatch, queue: PartitionQueue, base: Offset, appended: Timestamp) {
+        queue.inFlight -= 1
+        queue.backoffFailures = 0
+        queue.lastBrokerError = nil
+        queue.recordStored(batch)
+        releaseMemory(batch.reservedBytes) {
+            for report in batch.reports {
+                let (offset, overflows) = base.rawValue.addingReportingOverflow(Int64(report.index))
+                let time = appended == .none ? report.timestamp : appended
+                report.handler(
+                    .success(
+                        Delivery(
+                            topic: queue.partition.topic, partition: queue.partition.partition,
+                            offset: base < .zero || overflows ? .none : Offset(offset),
+                            timestamp: time)))
+            }
+        }
+    }
+
+    func fail(_ batch: ClosedBatch, queue: PartitionQueue, error: ClientError) {
+        report(error, of: queue.partition, count: batch.recordCount, reports: batch.reports, tags: batch.tags)
+        releaseMemory(batch.reservedBytes) {}
+    }
+}

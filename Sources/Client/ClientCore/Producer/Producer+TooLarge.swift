@@ -1,0 +1,64 @@
+// Batches that are too large for the broker. The producer splits such a batch and sends the parts, as Kafka's Java
+// producer does. A single record that is too large fails with its size and the limit.
+//
+// The limit applies to compressed bytes, and the error does not contain it. So the producer halves the batch size of
+// the topic until the broker accepts the batches, and keeps that size.
+
+import Basics
+import Bytes
+import Environment
+import KafkaProtocol
+
+extension Producer {
+    /// The batch size of a partition before compression.
+    func batchBytes(of queue: PartitionQueue) -> Int {
+        topics[queue.partition.topic]?.batchBytes ?? settings.batchBytes
+    }
+
+    /// Replaces a rejected batch by its parts.
+    func split(_ batch: ClosedBatch, queue: PartitionQueue) {
+        queue.inFlight -= 1
+        if let topic = topics[queue.partition.topic], topic.batchBytes >= batch.uncompressedBytes {
+            topic.batchBytes = max(1, batch.uncompressedBytes / 2)
+        }
+        guard requeueParts(of: batch, queue: queue) else {
+            return fail(
+                batch, queue: queue, error: .refused(.messageTooLarge, subject: "\(queue.partition)", message: nil))
+        }
+        // The broker rejects batches that were sent after this one. The parts wait until those are back in the queue.
+        queue.backoffFailures = max(1, queue.backoffFailures)
+        scheduleDrain()
+    }
+
+    /// Splits the next batch before its first sending, if the batch size of the topic has become smaller since it was
+    /// closed.
+    func splitKnownAsTooLarge(_ queue: PartitionQueue) {
+        guard let first = queue.closed.first, first.attempts == 0, first.recordCount > 1,
+            first.uncompressedBytes > batchBytes(of: queue)
+        else { return }
+        let batch = queue.takeFirst()
+        if !requeueParts(of: batch, queue: queue) { queue.requeue(batch) }
+    }
+
+    private func requeueParts(of batch: ClosedBatch, queue: PartitionQueue) -> Bool {
+        guard let parts = batch.split(upTo: batchBytes(of: queue), settings: settings) else { return false }
+        for part in parts { queue.requeue(part) }
+        return true
+    }
+
+    /// Fails a record that is too large, with the topic's limit if the broker returns it.
+    func failTooLarge(_ batch: ClosedBatch, queue: PartitionQueue) {
+        let name = queue.partition.topic
+        let failRecord = { [self] (limit: String?) in
+            let limitText = limit.map { "; the limit is \($0) (max.message.bytes)" } ?? ""
+            let text = "a record of \(batch.bytes.count) bytes is too large for topic '\(name)'\(limitText)"
+            fail(batch, queue: queue, error: .refused(.messageTooLarge, text))
+        }
+        if let known = topics[name]?.maxMessageBytes { return failRecord(known) }
+        Admin(client, deadline: loop.now + .seconds(5)).describeConfigs(.topic(name)) { [self] result in
+            let entries = (try? result.get()) ?? []
+            topics[name]?.maxMessageBytes = entries.first { $0.name == "max.message.bytes" }?.value
+            failRecord(topics[name]?.maxMessageBytes)
+        }
+    }
+}

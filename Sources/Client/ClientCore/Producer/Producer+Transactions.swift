@@ -1,0 +1,295 @@
+// Producer transactions, using the KIP-890 protocol. The first record or offset implicitly begins a transaction, and
+// the brokers add its partitions. EndTxn returns the epoch for the next transaction, so a late record cannot become
+// part of it.
+//
+// After a failure, the producer never resends under a new ID or epoch: the transaction can only be aborted.
+
+package import Basics
+import Environment
+import KafkaProtocol
+
+/// The state of the current transaction. Owner: the client's event loop.
+final class ProducerTransaction {
+    /// Sends requests to the coordinator of the transactional id.
+    let coordinator: CoordinatorClient
+    /// Whether the coordinator may know of the transaction, so that EndTxn is required.
+    private(set) var isOpen = false
+    /// Whether the producer has requested a commit and learned of no success. False again when the next transaction
+    /// opens.
+    var mayBeCommitted = false
+    /// Whether EndTxn is in flight. New records wait for the next transaction.
+    var isEnding = false
+    var isAborting = false
+    /// The first failure. After it the transaction can only be aborted.
+    private(set) var error: ClientError?
+    /// Whether another producer has the same id now, so that the brokers reject all requests of this one.
+    private(set) var isFenced = false
+
+    init(_ client: ClusterClient, id: String) { coordinator = CoordinatorClient(client, key: id, kind: .transactions) }
+
+    /// Whether undelivered records are dropped, since the transaction cannot be committed.
+    var dropsRecords: Bool { isAborting || error != nil }
+
+    func fail(_ error: ClientError) {
+        if case .refused(let code, _) = error, ProducerTransaction.fencing.contains(code) { isFenced = true }
+        if !isAborting { self.error = self.error ?? error }
+    }
+
+    func open() {
+        guard !isOpen else { return }
+        isOpen = true
+        mayBeCommitted = false
+    }
+
+    func begin() {
+        isOpen = false
+        isEnding = false
+        isAborting = false
+        error = nil
+    }
+
+    private static let fencing: Set<ErrorCode> = [.invalidProducerEpoch, .producerFenced, .invalidProducerIdMapping]
+}
+
+extension Producer {
+    private static let fenced = ClientError.refused(
+        .producerFenced, "another producer has the same transactional id now")
+
+    // MARK: Identity
+
+    /// Takes over the transactional id: older producers with it are fenced, and their open transaction is aborted.
+    package func beginTransactions(deadline: Instant, completion: @escaping ResultHandler<Void>) {
+        guard let transaction, let id = settings.transactionalId else {
+            return loop.runNext { completion(.failure(.invalid("the producer has no transactional id"))) }
+        }
+        let request = InitProducerIdRequest {
+            $0.transactionalId = id
+            $0.transactionTimeoutMs = Int32(clamping: settings.transactionTimeout.wholeMilliseconds)
+        }
+        identity.state = .requested
+        sendToCoordinator(request, deadline: deadline, code: \.errorCode) { [self] result in
+            switch result {
+            case .failure(let error):
+                identity.state = .missing
+                completion(.failure(error))
+            case .success(let response):
+                adopt(producerId: response.producerId, epoch: response.producerEpoch)
+                transaction.begin()
+                scheduleDrain()
+                completion(.success(()))
+            }
+        }
+    }
+
+    /// Whether batches may be sent now. Asks for an identity if the last transaction has left none.
+    func hasIdentity(_ transaction: ProducerTransaction) -> Bool {
+        if case .missing = identity.state, !transaction.isFenced, active.contains(where: { !$0.isIdle }) {
+            beginTransactions(deadline: loop.now + settings.deliveryTimeout) { _ in }
+        }
+        return identity.current != nil && !transaction.isEnding
+    }
+
+    /// Sends a request to the coordinator, and repeats it while the coordinator still completes the previous
+    /// transaction.
+    private func sendToCoordinator<Request: RequestMessage>(
+        _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
+        completion: @escaping ResultHandler<Request.Response>
+    ) {
+        transaction?.coordinator.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
+            guard case .success(let response) = result else { return completion(result) }
+            switch response[keyPath: code] {
+            case .none: completion(result)
+            case .concurrentTransactions:
+                _ = loop.schedule(at: loop.now + .milliseconds(20)) {
+                    self.sendToCoordinator(request, deadline: deadline, code: code, completion: completion)
+                }
+            case let code:
+                let error = ClientError.refused(
+                    code, subject: "transactional id '\(settings.transactionalId ?? "")'", message: nil)
+                transaction?.fail(error)
+                completion(.failure(error))
+            }
+        }
+    }
+
+    /// Closes the connections to the coordinator of the transactional id. The producer must not be used afterwards.
+    package func close() { transaction?.coordinator.close() }
+
+    // MARK: Commit and abort
+
+    /// Whether a failed commit may have succeeded nevertheless, for example because its response was lost.
+    package var mayBeCommitted: Bool { transaction?.mayBeCommitted ?? false }
+
+    /// Commits the transaction when all its records are stored. If that fails, the caller must abort the transaction,
+    /// and check `mayBeCommitted`.
+    package func commitTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
+        guard let transaction else { return loop.runNext { completion(.success(())) } }
+        flush(until: deadline) { [self] isComplete in
+            if !isComplete {
+                let reason = active.lazy.compactMap(\.lastFailure).first
+                transaction.fail(.timedOut("the delivery of the transaction's records", last: reason))
+            }
+            if let error = transaction.error { return completion(.failure(error)) }
+            end(transaction, isCommitted: true, deadline: deadline, completion: completion)
+        }
+    }
+
+    /// Aborts the transaction. Records that wait are dropped. If that fails, the producer drops records until an abort
+    /// succeeds.
+    package func abortTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
+        guard let transaction else { return loop.runNext { completion(.success(())) } }
+        transaction.isAborting = true
+        scheduleDrain()
+        flush(until: deadline) { [self] isComplete in
+            guard isComplete else {
+                let reason = AttemptError.other("a broker has not responded to its records")
+                return completion(.failure(.timedOut("the abort of a transaction", last: reason)))
+            }
+            end(transaction, isCommitted: false, deadline: deadline, completion: completion)
+        }
+    }
+
+    /// Calls `completion` when each record has its result, or with false at `deadline`.
+    private func flush(until deadline: Instant, completion: @escaping (_ isComplete: Bool) -> Void) {
+        var timer: TimerToken?
+        var isFinished = false
+        let finish = { [self] (isComplete: Bool) in
+            guard !isFinished else { return }
+            isFinished = true
+            if let timer { loop.cancel(timer) }
+            completion(isComplete)
+        }
+        timer = loop.schedule(at: deadline) { finish(false) }
+        flush { finish(true) }
+    }
+
+    private func end(
+        _ transaction: ProducerTransaction, isCommitted: Bool, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
+    ) {
+        guard !transaction.isFenced else { return completion(.failure(Producer.fenced)) }
+        guard transaction.isOpen, let current = identity.current else {
+            transaction.begin()
+            // After a failed end the coordinator may still have the transaction.
+            if !isCommitted, case .missing = identity.state {
+                return beginTransactions(deadline: deadline, completion: completion)
+            }
+            return completion(.success(()))
+        }
+        transaction.isEnding = true
+        if isCommitted { transaction.mayBeCommitted = true }
+        let request = EndTxnRequest {
+            $0.transactionalId = settings.transactionalId ?? ""
+            $0.producerId = current.producerId
+            $0.producerEpoch = current.epoch
+            $0.committed = isCommitted
+        }
+        sendToCoordinator(request, deadline: deadline, code: \.errorCode) { [self] result in
+            transaction.isEnding = false
+            defer { scheduleDrain() }
+            if case .success(let response) = result, response.producerId >= 0 {
+                transaction.mayBeCommitted = false
+                adopt(producerId: response.producerId, epoch: response.producerEpoch)
+                transaction.begin()
+                return completion(.success(()))
+            }
+            // A new identity aborts the transaction, unless it has ended.
+            if !transaction.isFenced {
+                identity.state = .missing
+                transaction.begin()
+            }
+            completion(.failure(Producer.failure(of: result, isCommitted: isCommitted)))
+        }
+    }
+
+    private static func failure(of result: Result<EndTxnResponse, ClientError>, isCommitted: Bool) -> ClientError {
+        switch result {
+        case .failure(.timedOut(_, let last)):
+            .timedOut(isCommitted ? "the commit, which may have succeeded," : "the abort of a transaction", last: last)
+        case .failure(let error): error
+        case .success:
+            .invalid("this client needs transaction.version 2, and the cluster has a lower level; upgrade the feature")
+        }
+    }
+
+    /// Fails all records that are not in flight.
+    func discardWaiting() {
+        for topic in topics.values.sorted(by: { $0.name < $1.name }) {
+            failRecordsBeforeMetadata(topic, error: .invalid("the transaction was aborted"))
+        }
+        for queue in active {
+            close(queue)
+            while !queue.closed.isEmpty {
+                fail(queue.takeFirst(), queue: queue, error: .invalid("the transaction was aborted"))
+            }
+        }
+    }
+
+    // MARK: Offsets
+
+    /// Makes offsets of a group part of the transaction. `member` is the consumer that has read up to them.
+    package func addOffsets(
+        _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient,
+        member: MemberIdentity?,
+        deadline: Instant,
+        completion: @escaping ResultHandler<Void>
+    ) {
+        guard let transaction, let current = identity.current, !transaction.isEnding else {
+            let reason = "the producer cannot add offsets: its transaction has not begun, or is ending"
+            return loop.runNext { completion(.failure(.invalid(reason))) }
+        }
+        guard !offsets.isEmpty else { return loop.runNext { completion(.success(())) } }
+        let client = client
+        let request = TxnOffsetCommitRequest {
+            $0.transactionalId = settings.transactionalId ?? ""
+            $0.groupId = group.key
+            $0.producerId = current.producerId
+            $0.producerEpoch = current.epoch
+            $0.generationIdOrMemberEpoch = member?.generation ?? -1
+            $0.memberId = member?.memberId ?? ""
+            $0.groupInstanceId = member?.instanceId
+            $0.topics = byTopic(offsets.map { ($0.key, $0.value) }).map { topic in
+                TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic {
+                    $0.name = topic.name
+                    $0.topicId = client.metadata[topic.name]?.id ?? .zero
+                    $0.partitions = topic.items.map { number, offset in
+                        TxnOffsetCommitRequest.TxnOffsetCommitRequestPartition {
+                            $0.partitionIndex = number
+                            $0.committedOffset = offset.rawValue
+                            $0.committedMetadata = metadata
+                        }
+                    }
+                }
+            }
+        }
+        transaction.open()
+        send(request, to: group, deadline: deadline) { [self] result in
+            if case .failure(let error) = result {
+                transaction.fail(error)
+                scheduleDrain()
+            }
+            completion(result)
+        }
+    }
+
+    private func send(
+        _ request: TxnOffsetCommitRequest, to group: CoordinatorClient, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
+    ) {
+        let code = { (response: TxnOffsetCommitResponse) in
+            response.topics.lazy.flatMap(\.partitions).first { $0.errorCode.isError }?.errorCode ?? .none
+        }
+        group.send(request, deadline: deadline, code: code) { [self] result in
+            switch result.map(code) {
+            case .failure(let error): completion(.failure(error))
+            case .success(.none): completion(.success(()))
+            case .success(.concurrentTransactions):
+                _ = loop.schedule(at: loop.now + .milliseconds(20)) {
+                    self.send(request, to: group, deadline: deadline, completion: completion)
+                }
+            case .success(let code):
+                completion(.failure(.refused(code, subject: "offsets of group '\(group.key)'", message: nil)))
+            }
+        }
+    }
+}

@@ -1,0 +1,270 @@
+// A producer collects records into batches for each partition, sends them, and reports the result of each record.
+//
+// The stages of a record: `send`, waiting for the topic's metadata, the open batch of its partition, a closed batch
+// (full, or after `linger`), a Produce request, its response or a retry after a backoff, the report. A record uses the
+// producer's memory from `send` to the report. Owner: the client's event loop. Requests are in `Producer+Sending`, the
+// producer id in `Producer+Identity`.
+
+import Basics
+import Bytes
+import Environment
+import KafkaConnection
+import Records
+
+/// A producer of one client.
+package final class Producer {
+    /// The state of a topic in the producer.
+    final class Topic {
+        var name: String
+        var info: TopicInfo?
+        var queues: [PartitionQueue] = []
+        var sticky = StickyPartition()
+        /// Batch size before compression: from the settings, or smaller if the broker rejected batches as too large.
+        var batchBytes: Int
+        /// The topic's `max.message.bytes`, if the producer has requested it for a record that is too large.
+        var maxMessageBytes: String?
+        /// Records that wait for the metadata of the topic.
+        var recordsBeforeMetadata: [(record: ProducerRecord, charge: Int, report: DeliveryHandler?)] = []
+        var isRequestingMetadata = false
+        var isRefreshing = false
+
+        init(_ name: String, batchBytes: Int) {
+            self.name = name
+            self.batchBytes = batchBytes
+        }
+    }
+
+    package let client: ClusterClient
+    package let settings: ProducerSettings
+    /// Bytes of all records that have no result yet.
+    package internal(set) var bufferedBytes = 0
+    /// Called for failed records without a handler of their own.
+    package var onFailure: ((FailedRecords) -> Void)?
+    var topics: [String: Topic] = [:]
+    /// Partitions with undelivered records, in the order in which they got them.
+    var active: [PartitionQueue] = []
+    var identity = ProducerIdentity()
+    /// Nil for a producer without a transactional id.
+    let transaction: ProducerTransaction?
+    /// Produce requests in flight for each broker.
+    var inFlight: [NodeId: Int] = [:]
+    var isDraining = false
+    var isFlushing = false
+    /// Fires when a batch is due, or can be sent again.
+    private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.scheduleDrain() }
+    var random: RandomSourceGenerator
+    private var capacityWaiters: [() -> Void] = []
+    private var flushWaiters: [() -> Void] = []
+
+    package init(_ client: ClusterClient, settings: ProducerSettings) {
+        self.client = client
+        self.settings = settings
+        random = RandomSourceGenerator(client.environment.random)
+        transaction = settings.transactionalId.map { ProducerTransaction(client, id: $0) }
+    }
+
+    var loop: any EventLoop { client.loop }
+
+    // MARK: Accepting records
+
+    /// Whether `send` fails because the memory is full.
+    package var isFull: Bool { bufferedBytes >= settings.bufferBytes }
+
+    /// Sends a record to `topic`. `report` is called once with the result.
+    package func send(_ record: ProducerRecord, to topic: String, report: DeliveryHandler? = nil) {
+        send([record], to: topic, report: report)
+    }
+
+    /// Sends records in order, or none if the memory is full. `report` is called for each of them.
+    package func send(_ records: [ProducerRecord], to name: String, report: DeliveryHandler? = nil) {
+        loop.assertInside()
+        let topic = topic(name)
+        let now = client.environment.clock.wallClock
+        guard !isFull else {
+            return loop.runNext { for _ in records { report?(.failure(.bufferFull)) } }
+        }
+        for record in records {
+            let reservedBytes = record.reservedBytes
+            bufferedBytes += reservedBytes
+            if topic.info == nil || !topic.recordsBeforeMetadata.isEmpty {
+                topic.recordsBeforeMetadata.append((record, reservedBytes, report))
+            } else {
+                appendToBatch(record, reservedBytes: reservedBytes, topic: topic, now: now, report: report)
+            }
+        }
+        guard topic.info != nil else { return requestMetadata(topic) }
+        if client.isStale(topic: name) { refresh(topic) }
+        scheduleDrain()
+    }
+
+    private func topic(_ name: String) -> Topic {
+        if let known = topics[name] { return known }
+        let fresh = Topic(name, batchBytes: settings.batchBytes)
+        topics[name] = fresh
+        return fresh
+    }
+
+    /// Requests the partitions of a topic, and then moves its waiting records into batches.
+    func requestMetadata(_ topic: Topic) {
+        guard !topic.isRequestingMetadata else { return }
+        topic.isRequestingMetadata = true
+        client.topic(topic.name, deadline: loop.now + settings.deliveryTimeout) { [self] result in
+            topic.isRequestingMetadata = false
+            switch result {
+            case .failure(let error): failRecordsBeforeMetadata(topic, error: error)
+            case .success(let info):
+                updateTopic(topic, info: info)
+                let waiting = topic.recordsBeforeMetadata
+                topic.recordsBeforeMetadata = []
+                let now = client.environment.clock.wallClock
+                for record in waiting {
+                    appendToBatch(
+                        record.record, reservedBytes: record.charge, topic: topic, now: now, report: record.report)
+                }
+                scheduleDrain()
+            }
+        }
+    }
+
+    /// Reports the failure of all records that wait for the metadata of `topic`.
+    func failRecordsBeforeMetadata(_ topic: Topic, error: ClientError) {
+        let waiting = topic.recordsBeforeMetadata
+        topic.recordsBeforeMetadata = []
+        if !waiting.isEmpty { transaction?.fail(error) }
+        let withoutHandler = waiting.filter { $0.report == nil }.map(\.record)
+        if !withoutHandler.isEmpty {
+            onFailure?(
+                FailedRecords(
+                    partition: TopicPartition(topic.name, -1), error: error, count: withoutHandler.count,
+                    firstTag: withoutHandler.lazy.compactMap(\.tag).min()))
+        }
+        for record in waiting { releaseMemory(record.charge) { record.report?(.failure(error)) } }
+    }
+
+    func updateTopic(_ topic: Topic, info: TopicInfo) {
+        topic.info = info
+        while topic.queues.count < info.partitions.count {
+            topic.queues.append(PartitionQueue(TopicPartition(topic.name, Int32(clamping: topic.queues.count))))
+        }
+    }
+
+    /// Appends a record to the open batch of its partition.
+    private func appendToBatch(
+        _ record: ProducerRecord, reservedBytes: Int, topic: Topic, now: Timestamp, report: DeliveryHandler?
+    ) {
+        guard let number = partition(of: record, topic: topic), topic.queues.indices.contains(Int(number)) else {
+            let reason = "topic '\(topic.name)' has no partition \(record.partition ?? -1)"
+            transaction?.fail(.invalid(reason))
+            // The partition may have been added since the last metadata.
+            refresh(topic)
+            if report == nil {
+                let partition = TopicPartition(topic.name, record.partition ?? -1)
+                onFailure?(FailedRecords(partition: partition, error: .invalid(reason), count: 1, firstTag: record.tag))
+            }
+            return releaseMemory(reservedBytes) { report?(.failure(.invalid(reason))) }
+        }
+        let queue = topic.queues[Int(number)]
+        if let open = queue.open, open.recordCount > 0,
+            open.builder.byteCount + reservedBytes > topic.batchBytes || open.recordCount >= settings.batchRecords
+        {
+            close(queue)
+        }
+        if !queue.isListed {
+            queue.isListed = true
+            active.append(queue)
+        }
+        let open: OpenBatch
+        if let present = queue.open {
+            open = present
+        } else {
+            let capacity = settings.linger == .zero ? 4096 : min(topic.batchBytes, max(reservedBytes, 64 << 10))
+            open = OpenBatch(openedAt: loop.now, capacity: capacity, isTransactional: settings.transactionalId != nil)
+            queue.open = open
+        }
+        open.append(record, reservedBytes: reservedBytes, now: now, report: report)
+    }
+
+    private func partition(of record: ProducerRecord, topic: Topic) -> Int32? {
+        if let partition = record.partition { return partition }
+        let count = Int32(clamping: topic.queues.count)
+        guard count > 0 else { return nil }
+        if let key = record.key { return Partitioner.partition(ofKey: key, count: count) }
+        return count == 1 ? 0 : topic.sticky.choose(candidates(topic), random: &random)
+    }
+
+    /// Returns the partitions that have a leader, or all partitions if none has.
+    private func candidates(_ topic: Topic) -> [Int32] {
+        let partitions = topic.info?.partitions ?? []
+        let led = partitions.filter { $0.leader != .none }.map(\.partition)
+        return led.isEmpty ? partitions.map(\.partition) : led
+    }
+
+    /// Closes the open batch of a partition.
+    func close(_ queue: PartitionQueue) {
+        guard let open = queue.open else { return }
+        queue.open = nil
+        if let topic = topics[queue.partition.topic], topic.sticky.current == queue.partition.partition {
+            topic.sticky.move(candidates(topic), random: &random)
+        }
+        do throws(CompressionError) {
+            let number = queue.reserveNumbers(open.recordCount)
+            queue.append(
+                try ClosedBatch(
+                    open, number: number, deadline: open.openedAt + settings.deliveryTimeout, settings: settings))
+        } catch {
+            let failure = ClientError.invalid("the producer cannot compress a batch: \(error)")
+            report(failure, of: queue.partition, count: open.recordCount, reports: open.reports, tags: open.tags)
+            releaseMemory(open.reservedBytes) {}
+        }
+    }
+
+    /// Reports records that failed. Records without handlers are reported together.
+    func report(
+        _ error: ClientError, of partition: TopicPartition, count: Int32,
+        reports: [(index: Int32, timestamp: Timestamp, handler: DeliveryHandler)], tags: RecordTags
+    ) {
+        transaction?.fail(error)
+        if reports.count < count {
+            let handled = Set(reports.map(\.index))
+            let firstTag =
+                handled.isEmpty
+                ? tags.lowest : (0..<count).lazy.filter { !handled.contains($0) }.compactMap(tags.tag).min()
+            onFailure?(
+                FailedRecords(partition: partition, error: error, count: Int(count) - reports.count, firstTag: firstTag)
+            )
+        }
+        for report in reports { report.handler(.failure(error)) }
+    }
+
+    // MARK: Memory and flushing
+
+    /// Calls `body` on the event loop once the buffer has capacity.
+    package func whenCapacityAvailable(_ body: @escaping () -> Void) {
+        guard isFull else { return loop.runNext(body) }
+        capacityWaiters.append(body)
+    }
+
+    /// Sends all open batches without lingering. Calls `completion` when each record has its result.
+    package func flush(_ completion: @escaping () -> Void) {
+        guard bufferedBytes > 0 else { return loop.runNext(completion) }
+        isFlushing = true
+        flushWaiters.append(completion)
+        scheduleDrain()
+    }
+
+    /// Releases the memory of records and reports their results by `notify`.
+    func releaseMemory(_ reservedBytes: Int, notify: () -> Void) {
+        bufferedBytes -= reservedBytes
+        notify()
+        if !isFull, !capacityWaiters.isEmpty {
+            let waiting = capacityWaiters
+            capacityWaiters = []
+            for body in waiting { loop.runNext(body) }
+        }
+        guard bufferedBytes == 0, !flushWaiters.isEmpty else { return }
+        isFlushing = false
+        let waiting = flushWaiters
+        flushWaiters = []
+        for body in waiting { loop.runNext(body) }
+    }
+}

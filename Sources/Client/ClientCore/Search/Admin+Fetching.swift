@@ -1,0 +1,92 @@
+// Single fetches at given offsets, for callers that need no consumer.
+
+package import Basics
+import Bytes
+import KafkaProtocol
+import Records
+
+extension Admin {
+    /// Fetches about `maxBytes` bytes in total, starting at the given offset of each partition. Partitions that did not
+    /// fit are empty or omitted. `completion` receives the records or the first error.
+    package func fetchRecords(
+        _ positions: [(partition: TopicPartition, offset: Offset)], readsCommitted: Bool = false, maxBytes: Int,
+        completion: @escaping ResultHandler<[FetchedRecords]>
+    ) {
+        let topics = Set(positions.map(\.partition.topic)).sorted()
+        retryingOnLeaderChange(of: topics, completion: completion) { done in
+            fetchOnce(positions, topics: topics, readsCommitted: readsCommitted, maxBytes: maxBytes, completion: done)
+        }
+    }
+
+    /// Fetches from the leaders that the client knows.
+    private func fetchOnce(
+        _ positions: [(partition: TopicPartition, offset: Offset)], topics: [String], readsCommitted: Bool,
+        maxBytes: Int,
+        completion: @escaping ResultHandler<[FetchedRecords]>
+    ) {
+        let isKnown = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
+        let fetch = {
+            var byNode: [NodeId: [(TopicPartition, Offset)]] = [:]
+            for (partition, offset) in positions {
+                guard let leader = client.metadata.leader(of: partition) else {
+                    let code = client.metadata[partition.topic].map {
+                        $0.error.isError ? $0.error : .leaderNotAvailable
+                    }
+                    return completion(
+                        .failure(.refused(code ?? .unknownTopicOrPartition, subject: "\(partition)", message: nil)))
+                }
+                byNode[leader, default: []].append((partition, offset))
+            }
+            gatherAll(byNode.sorted { $0.key < $1.key }, completion: completion) { led, done in
+                let request = fetchRequest(led.value, readsCommitted: readsCommitted, maxBytes: maxBytes / byNode.count)
+                send(request, to: .leader(led.key, of: led.value.map(\.0)), completion: done) {
+                    response throws(ClientError) in
+                    try records(in: response, requested: led.value)
+                }
+            }
+        }
+        if isKnown { fetch() } else { withMetadata(of: topics, orFail: completion) { _ in fetch() } }
+    }
+
+    /// Makes a request that does not wait for records.
+    func fetchRequest(_ items: [(TopicPartition, Offset)], readsCommitted: Bool, maxBytes: Int) -> FetchRequest {
+        FetchRequest {
+            $0.isolationLevel = readsCommitted ? 1 : 0
+            $0.maxWaitMs = 0
+            $0.minBytes = 0
+            $0.maxBytes = Int32(clamping: maxBytes)
+            $0.topics = byTopic(items).map { topic in
+                FetchRequest.FetchTopic {
+                    $0.topic = topic.name
+                    $0.topicId = client.metadata[topic.name]?.id ?? .zero
+                    $0.partitions = topic.items.map { number, offset in
+                        FetchRequest.FetchPartition {
+                            $0.partition = number
+                            $0.fetchOffset = offset.rawValue
+                            $0.partitionMaxBytes = Int32(clamping: maxBytes)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the records of a response. Throws the error of the first partition with one.
+    private func records(in response: FetchResponse, requested: [(TopicPartition, Offset)]) throws(ClientError)
+        -> [FetchedRecords]
+    {
+        try response.errorCode.check("a fetch")
+        let offsets = Dictionary(requested) { first, _ in first }
+        var found: [FetchedRecords] = []
+        for topic in response.responses {
+            let name = topic.topic.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.topic
+            for item in topic.partitions {
+                let partition = TopicPartition(name, item.partitionIndex)
+                guard let offset = offsets[partition] else { continue }
+                try item.errorCode.check("\(partition)")
+                found.append(try FetchedRecords(partition, from: offset, item: item))
+            }
+        }
+        return found
+    }
+}

@@ -1,0 +1,188 @@
+// Working in a share group, from Swift programs: an asynchronous sequence of records that no other member has.
+//
+// A record is accepted when the task requests the next element, so when the loop's body has completed. If `break`, an
+// error or cancellation leaves the loop, its last record is released: this member or another one gets it again.
+
+import Basics
+import ClientCore
+import Environment
+import Reactor
+import Synchronization
+
+/// Settings of a member of a share group.
+public struct ShareOptions: Sendable {
+    /// The maximum number of records that the member holds at once. Other members get the rest.
+    public var recordLimit = 500
+    /// The member renews the locks of its records for this time. Then other members get them, in case the task hangs.
+    public var holdLimit = Duration.seconds(3600)
+    /// Accepts a record when the loop's body has completed. If false, `acknowledge` must be called for each record, by
+    /// any task: for work on several records at once.
+    public var acceptsFinished = true
+
+    public init() {}
+}
+
+/// A record that this member holds exclusively until it is acknowledged.
+public struct SharedRecord: Sendable {
+    public let record: IncomingRecord
+    /// The number of times the record has been delivered to any member, including this delivery.
+    public let deliveryCount: Int
+    let delivery: Int
+    let lock: RecordLock
+
+    /// Whether the lock of the record has ended, so that other members may have it. Its acknowledgement has no effect
+    /// then.
+    public var isLost: Bool { lock.isLost }
+}
+
+/// How a member acknowledges a record.
+public enum Acknowledgement: Sendable {
+    /// The record is processed.
+    case accept
+    /// Makes the record available for redelivery to any member.
+    case release
+    /// The record cannot be processed. It is dead-lettered if the group has a dead-letter topic.
+    case reject
+
+    var type: AcknowledgementType {
+        switch self {
+        case .accept: .accept
+        case .release: .release
+        case .reject: .reject
+        }
+    }
+}
+
+extension Cluster {
+    /// Joins a share group (KIP-932), whose members share the records of `topics` one by one.
+    public func share(_ group: String, topics: [String], _ options: ShareOptions = ShareOptions()) async -> ShareMember
+    {
+        var settings = ShareConsumerSettings(group: group, topics: topics)
+        settings.maxRecords = max(1, options.recordLimit)
+        settings.isExact = true
+        settings.maxHold = options.holdLimit
+        return await loop.value { [self, settings] done in
+            let consumer = ShareConsumer(client.value, settings: settings)
+            let member = ShareMember(
+                self, consumer: Confined(consumer, to: loop), acceptsFinished: options.acceptsFinished)
+            consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
+            consumer.start()
+            done(member)
+        }
+    }
+}
+
+/// A member of a share group. One task reads its records; any task may make the other calls.
+public final class ShareMember: AsyncSequence, Sendable {
+    public typealias Element = SharedRecord
+    public typealias Failure = ClusterError
+
+    private let cluster: Cluster
+    private let consumer: Confined<ShareConsumer>
+    private let acceptsFinished: Bool
+    private let inbox = BlockingQueue<AcquiredRecords, ClusterError>()
+    /// Records of the last delivery that no loop has taken.
+    private let unread = Mutex<ArraySlice<SharedRecord>>([])
+
+    init(_ cluster: Cluster, consumer: Confined<ShareConsumer>, acceptsFinished: Bool) {
+        self.cluster = cluster
+        self.consumer = consumer
+        self.acceptsFinished = acceptsFinished
+    }
+
+    deinit {
+        let consumer = consumer
+        let loop = cluster.loop
+        loop.post { consumer.value.close(deadline: loop.now + .seconds(5)) { _ in } }
+    }
+
+    fileprivate func handleEvent(_ event: ShareConsumer.Event) {
+        switch event {
+        case .records(let records): inbox.put(records)
+        case .failed(let error): inbox.end(ClusterError(error))
+        case .assigned, .rejected, .lost, .retrying: break
+        }
+    }
+
+    // MARK: Records
+
+    /// Acknowledges a record. The next fetch sends the acknowledgement to the broker, or `commit()`. Only the first
+    /// call for a record counts.
+    public func acknowledge(_ record: SharedRecord, _ acknowledgement: Acknowledgement = .accept) {
+        acknowledge(record.delivery, offsets: record.record.offset...record.record.offset, type: acknowledgement.type)
+    }
+
+    private func acknowledge(_ delivery: Int, offsets: ClosedRange<Int64>, type: AcknowledgementType) {
+        let consumer = consumer
+        cluster.loop.post { consumer.value.acknowledge(delivery, offsets: offsets, type: type) }
+    }
+
+    /// Sends all acknowledgements, and waits until the brokers have stored them. Throws if one has not: then a member
+    /// gets the record again.
+    public func commit() async throws(ClusterError) {
+        try await cluster.loop.result { [consumer] done in consumer.value.commit(completion: done) }
+    }
+
+    /// Sends the acknowledgements, releases all other records and leaves the group.
+    public func close() async {
+        let consumer = consumer
+        let loop = cluster.loop
+        await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { _ in done(()) } }
+        inbox.end(dropsRest: true)
+        unread.withLock { $0 = [] }
+    }
+
+    /// Returns the next record whose lock has not ended.
+    fileprivate func nextRecord() async throws(ClusterError) -> SharedRecord? {
+        while true {
+            let next = unread.withLock { $0.popFirst() }
+            if let next {
+                if !next.isLost { return next }
+                continue
+            }
+            guard let records = try await inbox.next() else { return nil }
+            let content = records.read()
+            for gap in content.gaps { acknowledge(records.id, offsets: gap, type: .gap) }
+            // Reject corrupt records, since no member can read them.
+            for damage in content.damage { acknowledge(records.id, offsets: damage.offsets, type: .reject) }
+            let items = content.items.map { item in
+                SharedRecord(
+                    record: IncomingRecord(item.record, of: records.partition, progress: nil),
+                    deliveryCount: item.deliveryCount,
+                    delivery: records.id, lock: records.lock)
+            }
+            unread.withLock { $0 = items[...] }
+        }
+    }
+
+    public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self) }
+
+    public struct AsyncIterator: AsyncIteratorProtocol {
+        /// The record that the body of the loop works on. The end of the loop releases it.
+        private final class Current {
+            let member: ShareMember
+            var record: SharedRecord?
+
+            init(_ member: ShareMember) { self.member = member }
+
+            deinit { if let record { member.acknowledge(record, .release) } }
+        }
+
+        private let current: Current
+
+        init(_ member: ShareMember) { current = Current(member) }
+
+        /// Returns the next record, or nil when the member was closed or the task was cancelled. Throws when the
+        /// membership has failed.
+        public mutating func next() async throws(ClusterError) -> SharedRecord? {
+            let member = current.member
+            // A canceled task may not have finished the loop body, so don't accept its record.
+            guard !Task.isCancelled else { return nil }
+            if let finished = current.record { member.acknowledge(finished) }
+            current.record = nil
+            let next = try await member.nextRecord()
+            if member.acceptsFinished { current.record = next }
+            return next
+        }
+    }
+}

@@ -1,0 +1,46 @@
+// Permission checks that request handlers make directly, because only the handler knows when they apply. Each check is
+// audited unless noted otherwise.
+
+import Acl
+
+extension ClientAccess {
+    /// Not audited, because the controller makes the authoritative decision.
+    package func mayDelete(topic: String) -> Bool {
+        allows(.delete, resource: .cluster, isListing: true)
+            || allows(.delete, type: .topic, name: topic, isListing: true)
+    }
+
+    /// Whether the client has CLUSTER_ACTION. Not audited.
+    package var mayActAsBroker: Bool { allows(.clusterAction, resource: .cluster, isListing: true) }
+
+    // MARK: Records
+
+    /// Whether the client has CLUSTER_ACTION, the permission of brokers and controllers.
+    package func isNode() -> Bool { allows(.clusterAction, resource: .cluster) }
+
+    /// Whether the client may fetch from a topic. A follower needs CLUSTER_ACTION.
+    package func mayFetch(from topic: String, isFollower: Bool) -> Bool {
+        isFollower ? isNode() : allows(.read, type: .topic, name: topic)
+    }
+
+    /// Whether READ on the topic is cached as allowed under the current ACLs. Not audited.
+    package func wasAllowedToFetch(from topic: String) -> Bool { hasAllowed(.read, type: .topic, name: topic) }
+
+    /// Whether WRITE on the topic is cached as allowed under the current ACLs. Not audited.
+    package func wasAllowedToProduce(to topic: String) -> Bool { hasAllowed(.write, type: .topic, name: topic) }
+
+    package func mayCancelDelayedRecords(of topic: String) -> Bool { allows(.delete, type: .topic, name: topic) }
+
+    // MARK: Administration
+
+    /// Whether the client may change node settings: certificates, log levels and client metrics subscriptions.
+    package func mayConfigureNode() -> Bool { allows(.alterConfigs, resource: .cluster) }
+
+    package func mayCloseConnections() -> Bool { allows(.alter, resource: .cluster) }
+
+    /// Whether the client may make changes through the AMQP management API. Read-only requests (`isListing`) are not
+    /// audited.
+    package func mayManageAmqp(isListing: Bool) -> Bool {
+        allows(.alterConfigs, resource: .cluster, isListing: isListing)
+    }
+}

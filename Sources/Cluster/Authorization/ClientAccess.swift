@@ -1,0 +1,137 @@
+// Authorizes one client's operations against the ACLs and caches the allowed ones. Owned by the client's connection, or
+// by a request that a broker forwarded.
+//
+// Most checks go through `GuardedRequest`; some handlers call methods such as `mayFetch` directly. Group coordinators,
+// which resolve topics after the request has completed, keep the member's `subject`.
+
+package import Acl
+package import Basics
+package import ClusterImage
+package import KafkaProtocol
+
+package final class ClientAccess {
+    private struct CacheKey: Hashable {
+        var operation: AccessOperation
+        var resource: Resource
+    }
+
+    /// The cache is cleared when it reaches this size.
+    private static let maxCachedGrants = 1000
+
+    package let principal: Principal
+    private let host: String
+    private let address: HostAddress?
+    private let audit: ((AccessEvent) -> Void)?
+    /// The request currently being authorized.
+    package private(set) var source: RequestSource?
+    private var authorizer: Authorizer
+    private(set) var image: ClusterImage
+    /// The end offset of `image`.
+    package private(set) var endOffset: Offset
+    /// Whether Metadata requests auto-create missing topics.
+    let createsTopics: Bool
+    /// Operations already allowed under the current ACLs.
+    private var allowed: Set<CacheKey> = []
+    /// The most recent cache hit. Most clients repeat the same operation.
+    private var lastAllowed: CacheKey?
+
+    package init(
+        _ principal: Principal, host: String, policy: AccessPolicy, image: ClusterImage, createsTopics: Bool = false,
+        audit: ((AccessEvent) -> Void)? = nil
+    ) {
+        self.principal = principal
+        self.host = host
+        address = HostAddress(host)
+        self.audit = audit
+        self.image = image
+        endOffset = image.endOffset
+        self.createsTopics = createsTopics
+        authorizer = Authorizer(image.accessRules, policy: policy)
+    }
+
+    /// The client's identity, for later checks against newer ACLs.
+    package var subject: AccessSubject { AccessSubject(principal, address: address, policy: authorizer.policy) }
+
+    /// Switches to the ACLs of `image`, clearing the cache if they changed.
+    package func update(_ image: ClusterImage) {
+        guard image.endOffset != endOffset else { return }
+        self.image = image
+        endOffset = image.endOffset
+        guard image.accessRules.revision != authorizer.rules.revision else { return }
+        authorizer.rules = image.accessRules
+        allowed = []
+        lastAllowed = nil
+    }
+
+    /// Records the current request for auditing. Avoids storing the strings again when they are unchanged, as they
+    /// usually are.
+    package func begin(_ api: ApiKey, correlationId: Int32, clientId: String?, listener: String) {
+        guard source?.clientId == clientId, source?.listener == listener else {
+            source = RequestSource(api: api, correlationId: correlationId, clientId: clientId, listener: listener)
+            return
+        }
+        source?.api = api
+        source?.correlationId = correlationId
+    }
+
+    /// Whether the client may perform `operation`. Denials and uncached grants are audited.
+    ///
+    /// `isListing` disables auditing, for filtering a list down to visible resources. `hasAlternative` disables
+    /// auditing of a denial, because another permission may still allow the request.
+    func allows(
+        _ operation: AccessOperation, resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
+    ) -> Bool {
+        let key = CacheKey(operation: operation, resource: resource)
+        if isCached(key) { return true }
+        let decision = authorizer.decide(principal, from: address, operation: operation, resource: resource)
+        if decision.isAllowed, !isListing {
+            if allowed.count >= ClientAccess.maxCachedGrants { allowed = [] }
+            allowed.insert(key)
+        }
+        if !isListing, decision.isAllowed || !hasAlternative, let source {
+            audit?(
+                AccessEvent(
+                    source: source, principal: principal, host: host, operation: operation, resource: resource,
+                    decision: decision))
+        }
+        return decision.isAllowed
+    }
+
+    /// Whether the operation is cached as allowed under the current ACLs. Not audited.
+    @inline(__always)
+    func hasAllowed(_ operation: AccessOperation, type: ResourceType, name: String) -> Bool {
+        isCached(CacheKey(operation: operation, resource: Resource(type, name: name)))
+    }
+
+    private func isCached(_ key: CacheKey) -> Bool {
+        if lastAllowed == key { return true }
+        guard allowed.contains(key) else { return false }
+        lastAllowed = key
+        return true
+    }
+
+    func allows(_ operation: AccessOperation, type: ResourceType, name: String, isListing: Bool = false) -> Bool {
+        allows(operation, resource: Resource(type, name: name), isListing: isListing)
+    }
+
+    /// Whether the client may perform `operation` on a topic given by name or ID. An unknown ID is allowed, so the
+    /// handler can report it.
+    func allows(_ operation: AccessOperation, topic name: String?, id: Uuid) -> Bool {
+        self.name(of: name, id: id).map { allows(operation, type: .topic, name: $0) } ?? true
+    }
+
+    /// The name of a topic that a request names by name or by id; nil for an unknown id.
+    func name(of name: String?, id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
+
+    /// Whether the client may do `operation` to at least one resource of the type.
+    func allowsAny(_ operation: AccessOperation, type: ResourceType) -> Bool {
+        authorizer.allowsAny(principal, from: address, operation: operation, type: type)
+    }
+
+    /// The operations that the client may do to the resource, as a bit set of their numbers (KIP-430).
+    func operations(_ resource: Resource) -> Int32 {
+        resource.type.operations.reduce(0) { bits, operation in
+            allows(operation, resource: resource, isListing: true) ? bits | 1 << operation.rawValue : bits
+        }
+    }
+}

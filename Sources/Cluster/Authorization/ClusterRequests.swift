@@ -1,0 +1,234 @@
+// Authorization of requests that describe the cluster, its topics and its nodes.
+
+package import Acl
+import Basics
+package import ClusterImage
+package import KafkaProtocol
+
+extension ClientAccess {
+    /// Removes denied operations from an authorized-operations bit set. `Int32.min` means that the client did not
+    /// request the set.
+    func maskOperations(_ operations: inout Int32, resource: Resource) {
+        if operations != Int32.min { operations &= self.operations(resource) }
+    }
+
+    /// Removes denied cluster operations from the bit set, or all of them if the client may not describe the cluster.
+    func maskClusterOperations(_ operations: inout Int32) {
+        if operations != Int32.min {
+            operations &= allows(.describe, resource: .cluster, isListing: true) ? self.operations(.cluster) : 0
+        }
+    }
+}
+
+// MARK: Unrestricted requests
+
+/// A request that needs no permission.
+package protocol UnrestrictedRequest: GuardedRequest {}
+
+extension UnrestrictedRequest {
+    package func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<Response> { .none }
+}
+
+extension ApiVersionsRequest: UnrestrictedRequest {}
+extension SaslHandshakeRequest: UnrestrictedRequest {}
+extension SaslAuthenticateRequest: UnrestrictedRequest {}
+extension GetTelemetrySubscriptionsRequest: UnrestrictedRequest {}
+extension PushTelemetryRequest: UnrestrictedRequest {}
+
+// MARK: Topics
+
+extension MetadataRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<MetadataResponse> {
+        let isListing = topics == nil || (form.version == 0 && topics?.isEmpty ?? true)
+        let named = Set((topics ?? []).compactMap(\.name))
+        let mayCreate =
+            !access.createsTopics || !(allowAutoTopicCreation || form.version < 4)
+            || access.allows(.create, resource: .cluster, isListing: true)
+        let refused =
+            topics?.removeRefused { topic in
+                guard access.allows(.describe, topic: topic.name, id: topic.topicId) else { return false }
+                guard !mayCreate, topic.topicId == .zero, let name = topic.name, access.image.topicIds[name] == nil
+                else {
+                    return true
+                }
+                return access.allows(.create, type: .topic, name: name)
+            } ?? []
+        return .partly { response in
+            response.topics.removeAll { topic in
+                guard isListing else { return form.version == 0 && !named.contains(topic.name ?? "") }
+                return !access.allows(.describe, type: .topic, name: topic.name ?? "", isListing: true)
+            }
+            for index in response.topics.indices {
+                access.maskOperations(
+                    &response.topics[index].topicAuthorizedOperations,
+                    resource: Resource(.topic, name: response.topics[index].name ?? ""))
+            }
+            response.topics += refused.map { topic in
+                MetadataResponse.MetadataResponseTopic {
+                    $0.errorCode = .topicAuthorizationFailed
+                    $0.name = topic.topicId == .zero ? topic.name : nil
+                    $0.topicId = topic.topicId
+                }
+            }
+            access.maskClusterOperations(&response.clusterAuthorizedOperations)
+        }
+    }
+}
+
+extension DescribeTopicPartitionsRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+        DescribeTopicPartitionsResponse
+    > {
+        var refused: [DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic] = []
+        if topics.isEmpty {
+            topics = access.image.topicIds.keys.filter {
+                access.allows(.describe, type: .topic, name: $0, isListing: true)
+            }.map { name in
+                TopicRequest { $0.name = name }
+            }
+            skipHiddenCursor()
+        } else {
+            refused = topics.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }.map { topic in
+                DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic {
+                    $0.errorCode = .topicAuthorizationFailed
+                    $0.name = topic.name
+                }
+            }
+        }
+        // An empty list would stand for all topics.
+        guard !topics.isEmpty else { return .refused(DescribeTopicPartitionsResponse { $0.topics = refused }) }
+        let rejections = refused
+        return .partly { response in
+            for index in response.topics.indices {
+                access.maskOperations(
+                    &response.topics[index].topicAuthorizedOperations,
+                    resource: Resource(.topic, name: response.topics[index].name ?? ""))
+            }
+            response.topics += rejections
+        }
+    }
+
+    /// Skips the pagination cursor's topic if it was deleted or is no longer visible to the client.
+    private mutating func skipHiddenCursor() {
+        guard let name = cursor?.topicName, !topics.contains(where: { $0.name == name }) else { return }
+        topics.removeAll { $0.name < name }
+        cursor = nil
+    }
+}
+
+// MARK: Configurations
+
+extension ConfigurationResource {
+    /// The ACL resource that protects a configuration. Broker, logger and client metrics configurations map to the
+    /// cluster.
+    package static func aclResource(_ type: Int8, name: String) -> Resource {
+        switch Kind(rawValue: type) {
+        case .topic: Resource(.topic, name: name)
+        case .group: Resource(.group, name: name)
+        case .broker, .brokerLogger, .clientMetrics, nil: .cluster
+        }
+    }
+}
+
+extension DescribeConfigsRequest: GuardedRequest {
+    private static func requiredPermission(_ type: Int8, name: String) -> (AccessOperation, Resource) {
+        switch type {
+        case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType, balanceType:
+            (.describe, .cluster)
+        case delayedType where name.isEmpty: (.describe, .cluster)
+        case portsType: (.describeConfigs, .cluster)
+        case bucketType: (.alterConfigs, .cluster)
+        case searchType, delayedType: (.read, Resource(.topic, name: name))
+        case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name: name))
+        default: (.describeConfigs, ConfigurationResource.aclResource(type, name: name))
+        }
+    }
+
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeConfigsResponse> {
+        let refused = resources.removeRefused { resource in
+            let (operation, aclResource) = DescribeConfigsRequest.requiredPermission(
+                resource.resourceType, name: resource.resourceName)
+            return access.allows(operation, resource: aclResource)
+        }
+        return .without(refused, in: \.results) { resource in
+            let code = DescribeConfigsRequest.requiredPermission(resource.resourceType, name: resource.resourceName).1
+                .type.authorizationError
+            return .init(resource.resourceType, name: resource.resourceName, code: code, message: code.message)
+        }
+    }
+}
+
+extension ListConfigResourcesResponse: ResponseWithErrorCode {}
+extension ListConfigResourcesRequest: ClusterRequest {
+    package static var requiredOperation: AccessOperation { .describeConfigs }
+}
+
+// MARK: Nodes
+
+extension DescribeClusterResponse: ResponseWithErrorCode {}
+
+extension DescribeClusterRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<DescribeClusterResponse> {
+        if form.isForControllers, !access.allows(.alter, resource: .cluster) {
+            return .refused(DescribeClusterResponse(errorCode: .clusterAuthorizationFailed))
+        }
+        return .partly { access.maskClusterOperations(&$0.clusterAuthorizedOperations) }
+    }
+}
+
+extension DescribeLogDirsResponse: ResponseWithErrorCode {}
+extension DescribeLogDirsRequest: ClusterRequest { package static var requiredOperation: AccessOperation { .describe } }
+
+extension AlterReplicaLogDirsRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+        AlterReplicaLogDirsResponse
+    > {
+        guard !access.allows(.alter, resource: .cluster) else { return .none }
+        return .refused(
+            Response { $0.results = dirs.flatMap(\.topics).map { .init(refusing: $0, .clusterAuthorizationFailed) } })
+    }
+}
+
+extension DescribeUserScramCredentialsResponse: ResponseWithErrorCode {}
+extension DescribeUserScramCredentialsRequest: ClusterRequest {
+    package static var requiredOperation: AccessOperation { .describe }
+}
+
+extension DescribeAclsResponse: ResponseWithErrorCode {}
+extension DescribeAclsRequest: ClusterRequest { package static var requiredOperation: AccessOperation { .describe } }
+
+extension DescribeClientQuotasRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+        DescribeClientQuotasResponse
+    > {
+        guard !access.allows(.describeConfigs, resource: .cluster) else { return .none }
+        return .refused(
+            DescribeClientQuotasResponse {
+                $0.errorCode = .clusterAuthorizationFailed
+                $0.errorMessage = $0.errorCode.message
+                $0.entries = nil
+            })
+    }
+}
+
+// MARK: Delegation tokens
+
+extension DescribeDelegationTokenRequest: GuardedRequest {
+    /// Clients see tokens that they own, requested or may renew. Other tokens require a permission on the token or its
+    /// owner.
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<
+        DescribeDelegationTokenResponse
+    > {
+        .partly { response in
+            response.tokens.removeAll { token in
+                let owner = Principal(type: token.principalType, name: token.principalName)
+                let requester = Principal(
+                    type: token.tokenRequesterPrincipalType, name: token.tokenRequesterPrincipalName)
+                let renewers = token.renewers.map { Principal(type: $0.principalType, name: $0.principalName) }
+                return !([owner, requester] + renewers).contains(access.principal)
+                    && !access.allows(.describe, type: .delegationToken, name: token.tokenId, isListing: true)
+                    && !access.allows(.describeTokens, type: .user, name: owner.description, isListing: true)
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+// Authorization of OffsetFetch, which covers one group before version 8 and several from then on. Also converts between
+// the two forms.
+
+import Acl
+import Basics
+import ClusterImage
+package import KafkaProtocol
+
+extension OffsetFetchRequest: GuardedRequest {
+    package mutating func restrict(to access: ClientAccess, form: RequestForm) -> Restriction<OffsetFetchResponse> {
+        form.version >= 8 ? restrictGroups(to: access) : restrictGroup(to: access, version: form.version)
+    }
+
+    // MARK: Several groups
+
+    private mutating func restrictGroups(to access: ClientAccess) -> Restriction<OffsetFetchResponse> {
+        typealias Group = OffsetFetchResponse.OffsetFetchResponseGroup
+        let refusedGroups = groups.removeRefused { access.allows(.describe, type: .group, name: $0.groupId) }.map {
+            group in
+            Group {
+                $0.groupId = group.groupId
+                $0.errorCode = .groupAuthorizationFailed
+            }
+        }
+        var refused: [String: [OffsetFetchResponse.OffsetFetchResponseTopics]] = [:]
+        var listed: Set<String> = []
+        for index in groups.indices {
+            let id = groups[index].groupId
+            if groups[index].topics == nil { listed.insert(id) }
+            let topics =
+                groups[index].topics?.removeRefused { access.allows(.describe, topic: $0.name, id: $0.topicId) } ?? []
+            refused[id, default: []] += topics.map { .init(refusing: $0, .topicAuthorizationFailed) }
+        }
+        return .partly { response in
+            for index in response.groups.indices where !response.groups[index].errorCode.isError {
+                let id = response.groups[index].groupId
+                // A client that asks for all topics gets those that it may describe.
+                if listed.contains(id) {
+                    response.groups[index].topics.removeAll { topic in
+                        let name = topic.topicId == .zero ? topic.name : access.image.topics[topic.topicId]?.name ?? ""
+                        return !access.allows(.describe, type: .topic, name: name, isListing: true)
+                    }
+                }
+                response.groups[index].topics += refused[id] ?? []
+            }
+            response.groups += refusedGroups
+        }
+    }
+
+    // MARK: One group
+
+    private mutating func restrictGroup(to access: ClientAccess, version: Int16) -> Restriction<OffsetFetchResponse> {
+        guard access.allows(.describe, type: .group, name: groupId) else {
+            return .refused(
+                OffsetFetchResponse(only: .error(onlyGroup, code: .groupAuthorizationFailed), version: version))
+        }
+        guard topics != nil else {
+            return .partly { response in
+                response.topics.removeAll { !access.allows(.describe, type: .topic, name: $0.name, isListing: true) }
+            }
+        }
+        var refused = self
+        refused.topics = topics?.removeRefused { access.allows(.describe, type: .topic, name: $0.name) }
+        guard refused.topics?.isEmpty == false else { return .none }
+        let response = OffsetFetchResponse(
+            only: .error(refused.onlyGroup, code: .topicAuthorizationFailed), version: version)
+        return .partly { $0.topics += response.topics }
+    }
+
+    /// The single group of an old request, in the multi-group form.
+    package var onlyGroup: OffsetFetchRequestGroup {
+        OffsetFetchRequestGroup {
+            $0.groupId = groupId
+            $0.topics = topics.map { topics in
+                topics.map { topic in
+                    OffsetFetchRequestTopics {
+                        $0.name = topic.name
+                        $0.partitionIndexes = topic.partitionIndexes
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension OffsetFetchResponse {
+    /// The first version with an error for the whole group.
+    private static let firstVersionWithGroupError: Int16 = 2
+
+    /// The response to an old request, which has a single group.
+    package init(only group: OffsetFetchResponseGroup, version: Int16) {
+        self.init {
+            $0.errorCode = version >= OffsetFetchResponse.firstVersionWithGroupError ? group.errorCode : .none
+            $0.topics = group.topics.map { topic in
+                OffsetFetchResponseTopic {
+                    $0.name = topic.name
+                    $0.partitions = topic.partitions.map { partition in
+                        OffsetFetchResponsePartition {
+                            $0.partitionIndex = partition.partitionIndex
+                            $0.committedOffset = partition.committedOffset
+                            $0.committedLeaderEpoch = partition.committedLeaderEpoch
+                            $0.metadata = partition.metadata
+                            $0.errorCode = partition.errorCode
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension OffsetFetchResponse.OffsetFetchResponseGroup {
+    /// A group-level error. Each requested partition gets `ofPartitions`, which defaults to the same code.
+    package static func error(
+        _ requested: OffsetFetchRequest.OffsetFetchRequestGroup, code: ErrorCode, ofPartitions: ErrorCode? = nil
+    ) -> Self {
+        Self {
+            $0.groupId = requested.groupId
+            $0.errorCode = code
+            $0.topics = (requested.topics ?? []).map { .init(refusing: $0, ofPartitions ?? code) }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+// Changes to AMQP definitions. Brokers interpret the definitions; the controller only serializes the changes from all
+// brokers:
+//
+//     set        gives a key its value
+//     append     does so unless it has one
+//     delete     removes the key
+//     subtract   does so if it has this value
+
+package import Basics
+package import ClusterImage
+import Configuration
+import KafkaProtocol
+
+extension Controller {
+    /// Applies definition changes atomically. A named resource instead creates a queue's topic with the given settings.
+    package mutating func changeDefinitions(_ resource: ResourceChange, limits: [NodeId: Int]) -> Decision<
+        ResourceResult
+    > {
+        var decision = Decision(
+            reply: ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil))
+        do throws(ApiError) {
+            // Voters of Apache Kafka leave unknown keys out of their snapshots.
+            if let gap = featureGaps[.topicSettings],
+                resource.changes.contains(where: { [.set, .append].contains($0.operation) })
+            {
+                throw ApiError(
+                    .policyViolation,
+                    message: "nothing can be declared until \(gap.enablingCondition): not all nodes would keep it")
+            }
+            decision.records =
+                try resource.name.isEmpty ? records(resource.changes) : createQueue(resource, limits: limits)
+            if let error = decision.sizeError() { throw error }
+        } catch {
+            decision.records = []
+            decision.reply.code = error.code
+            decision.reply.message = error.message
+        }
+        return decision
+    }
+
+    /// Returns the record that stores the cluster's `GuestPolicy`, if `records` are the first to change AMQP
+    /// definitions under this release. The policy is derived from the definitions before the change, so later changes
+    /// cannot alter it.
+    package func guestPolicyRecords(for records: [VersionedRecord]) -> [VersionedRecord] {
+        let key = GuestPolicy.definitionKey
+        guard records.contains(where: changesAmqpDefinitions), image.amqpDefinition(key) == nil else { return [] }
+        return [
+            Controller.configRecord(
+                .group, name: DefinitionShard.name(for: key), key: key, value: image.guestPolicy.rawValue)
+        ]
+    }
+
+    private func changesAmqpDefinitions(_ record: VersionedRecord) -> Bool {
+        switch record.record {
+        case .config(let change):
+            DefinitionShard.isShard(change.resourceName) || change.name == QueueConfiguration.declarationKey
+        case .removeTopic(let removal): image.topics[removal.topicId].map { queue($0.name).isDeclared } ?? false
+        default: false
+        }
+    }
+
+    private func records(_ changes: [ConfigurationChange]) throws(ApiError) -> [VersionedRecord] {
+        var records: [VersionedRecord] = []
+        var changed = [String: String?]()
+        for change in changes {
+            guard change.key != DefinitionShard.topicKey else {
+                let tokens = (change.value ?? "").split(separator: " ").map(String.init)
+                if changed.updateValue(nil, forKey: tokens.first ?? "") == nil { records += try deleteQueue(tokens) }
+                continue
+            }
+            guard max(change.key.utf8.count, change.value?.utf8.count ?? 0) <= Int(Int16.max) else {
+                throw ApiError(
+                    .invalidConfig, message: "a definition may have \(Int16.max) bytes: give it fewer arguments")
+            }
+            let before = changed[change.key] ?? image.amqpDefinition(change.key)
+            let after: String? =
+                switch change.operation {
+                case .set: change.value
+                case .append: before ?? change.value
+                case .delete: nil
+                case .subtract: before == change.value ? nil : before
+                case nil: throw ApiError(.invalidRequest)
+                }
+            guard after != before else { continue }
+            changed[change.key] = .some(after)
+            records.append(
+                Controller.configRecord(
+                    .group, name: DefinitionShard.name(for: change.key), key: change.key, value: after))
+        }
+        return records
+    }
+
+    /// An existing topic is not an error: the broker then checks whether it matches the declared queue.
+    private mutating func createQueue(_ resource: ResourceChange, limits: [NodeId: Int]) throws(ApiError)
+        -> [VersionedRecord]
+    {
+        guard image.topicIds[resource.name] == nil else { return [] }
+        let settings = resource.changes.map { ($0.key, $0.value) }
+        guard settings.contains(where: { $0.0 == QueueConfiguration.declarationKey }) else {
+            throw ApiError(.invalidRequest)
+        }
+        var topic = CreateTopicsRequest.CreatableTopic()
+        topic.name = resource.name
+        topic.numPartitions = 1
+        topic.replicationFactor = -1
+        topic.configs = settings.map { key, value in
+            CreateTopicsRequest.CreatableTopicConfig {
+                $0.name = key
+                $0.value = value
+            }
+        }
+        let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, limits: limits)
+        if let result = decision.reply.topics.first, result.errorCode.isError {
+            throw ApiError(result.errorCode, message: result.errorMessage)
+        }
+        return decision.records
+    }
+
+    private func deleteQueue(_ tokens: [String]) throws(ApiError) -> [VersionedRecord] {
+        guard let topic = tokens.first.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }),
+            tokens.count == 1 || topic.partitions[0].map({ "\($0.leaderEpoch.rawValue)" }) == tokens[1]
+        else { return [] }
+        guard queue(topic.name).isQueue || queue(topic.name).isDeclared else { throw ApiError(.invalidRequest) }
+        let decision = deleteTopics(DeleteTopicsRequest { $0.topicNames = [topic.name] })
+        if let result = decision.reply.responses.first, result.errorCode.isError {
+            throw ApiError(result.errorCode, message: result.errorMessage)
+        }
+        return decision.records
+    }
+}

@@ -1,0 +1,420 @@
+// Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a
+// value comes from.
+
+import Balance
+import Basics
+package import ClusterImage
+package import Configuration
+package import KafkaProtocol
+
+/// One change of one key.
+package struct ConfigurationChange: Sendable {
+    package enum Operation: Int8, Sendable {
+        case set = 0
+        case delete = 1
+        case append = 2
+        case subtract = 3
+    }
+
+    package var key: String
+    /// Nil if the request has an unknown operation.
+    package var operation: Operation?
+    package var value: String?
+
+    package init(key: String, operation: Operation?, value: String?) {
+        self.key = key
+        self.operation = operation
+        self.value = value
+    }
+}
+
+/// The changes of one resource.
+package struct ResourceChange: Sendable {
+    package var type: Int8
+    package var name: String
+    package var changes: [ConfigurationChange]
+    /// Whether keys without a change lose their value, as in AlterConfigs.
+    package var replacesAll: Bool
+
+    package init(type: Int8, name: String, changes: [ConfigurationChange], replacesAll: Bool) {
+        self.type = type
+        self.name = name
+        self.changes = changes
+        self.replacesAll = replacesAll
+    }
+}
+
+/// The result for one resource.
+package struct ResourceResult: Sendable {
+    package var type: Int8
+    package var name: String
+    package var code: ErrorCode
+    package var message: String?
+
+    package init(type: Int8, name: String, code: ErrorCode, message: String?) {
+        self.type = type
+        self.name = name
+        self.code = code
+        self.message = message
+    }
+}
+
+extension Controller {
+    static func configRecord(
+        _ kind: ConfigurationResource.Kind, name: String, key: String, value: String?
+    ) -> VersionedRecord {
+        let record = ConfigRecord {
+            $0.resourceType = kind.rawValue
+            $0.resourceName = name
+            $0.name = key
+            $0.value = value
+        }
+        return VersionedRecord(.config(record), version: 0)
+    }
+
+    /// Decides the changes of several resources. Each resource succeeds or fails alone.
+    package func alterConfigurations(
+        _ resources: [ResourceChange], validateOnly: Bool
+    ) -> Decision<[ResourceResult]> {
+        var decision = Decision<[ResourceResult]>(reply: [])
+        var clearing: [VersionedRecord] = []
+        var counts: [ConfigurationResource?: Int] = [:]
+        for resource in resources { counts[Controller.identity(resource), default: 0] += 1 }
+        for resource in resources {
+            var result = ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil)
+            do throws(ApiError) {
+                if Controller.identity(resource).map({ counts[$0, default: 0] > 1 }) ?? false {
+                    throw ApiError(.invalidRequest, message: "Each resource must appear at most once.")
+                }
+                let records = try change(resource)
+                if !validateOnly {
+                    decision.records += records
+                    clearing += clearingEligible(records)
+                }
+            } catch {
+                result.code = error.code
+                result.message = error.message
+            }
+            decision.reply.append(result)
+        }
+        // The derived ELR records are exempt from the size limit, because the client cannot split them.
+        if let error = decision.sizeError() {
+            return Decision(
+                reply: resources.map {
+                    ResourceResult(type: $0.type, name: $0.name, code: error.code, message: error.message)
+                })
+        }
+        decision.records += clearing
+        return decision
+    }
+
+    /// The eligible leader replicas depend on `min.insync.replicas`, so a change of it clears them (KIP-966). A
+    /// partition with an empty ISR keeps them: it commits nothing meanwhile, and without them it could never elect a
+    /// leader. Kafka clears them there, too.
+    private func clearingEligible(_ records: [VersionedRecord]) -> [VersionedRecord] {
+        guard hasEligibleLeaders else { return [] }
+        return records.flatMap { entry -> [VersionedRecord] in
+            guard case .config(let config) = entry.record, config.name == Controller.minimumInSync else { return [] }
+            let isTopic = config.resourceType == ConfigurationResource.Kind.topic.rawValue
+            let affected = image.topics.values.filter { !isTopic || $0.name == config.resourceName }.sorted {
+                $0.id < $1.id
+            }
+            guard affected.contains(where: { $0.partitions.values.contains { $0.inSync.isEmpty } }) else {
+                let record = ClearElrRecord { $0.topicName = isTopic ? config.resourceName : "" }
+                return [VersionedRecord(.clearElr(record), version: 0)]
+            }
+            return affected.flatMap(clearingEligible)
+        }
+    }
+
+    private func clearingEligible(_ topic: TopicImage) -> [VersionedRecord] {
+        topic.sortedPartitions.compactMap { index, partition in
+            let hasSome = !partition.eligibleLeaders.isEmpty || !partition.lastKnownEligible.isEmpty
+            guard hasSome, !partition.inSync.isEmpty else { return nil }
+            let change = PartitionChangeRecord {
+                $0.topicId = topic.id
+                $0.partitionId = index
+                $0.eligibleLeaderReplicas = []
+                $0.lastKnownElr = []
+            }
+            return VersionedRecord(.partitionChange(change), version: image.recordVersions.partition)
+        }
+    }
+
+    static let minimumInSync = "min.insync.replicas"
+
+    /// All leaders and the controller must use the same `min.insync.replicas` (KIP-966).
+    private func checkMinimum(_ kind: ConfigurationResource.Kind, name: String, value: String?) throws(ApiError) {
+        guard kind == .broker, hasEligibleLeaders else { return }
+        if !name.isEmpty {
+            throw ApiError(
+                .invalidConfig, message: "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+        }
+        if value == nil {
+            throw ApiError(
+                .invalidConfig, message: "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+        }
+    }
+
+    private static func identity(_ resource: ResourceChange) -> ConfigurationResource? {
+        ConfigurationResource.Kind(rawValue: resource.type).map { ConfigurationResource($0, name: resource.name) }
+    }
+
+    private func change(_ resource: ResourceChange) throws(ApiError) -> [VersionedRecord] {
+        let kind = try checkResource(resource)
+        guard Set(resource.changes.map(\.key)).count == resource.changes.count else {
+            throw ApiError(.invalidRequest, message: "Error due to duplicate config keys")
+        }
+        let before = image.configuration(kind, name: resource.name)
+        var after = resource.replacesAll ? before.filter { TieringConfiguration.isInternalState($0.key) } : before
+        for change in resource.changes {
+            after[change.key] = try value(of: change, kind: kind, before: before)
+        }
+        let minimum = Controller.minimumInSync
+        if before[minimum] != after[minimum] { try checkMinimum(kind, name: resource.name, value: after[minimum]) }
+        for (key, value) in after.sorted(by: { $0.key < $1.key }) where before[key] != value {
+            try checkValue(kind, name: resource.name, key: key, value: value)
+        }
+        if kind == .group,
+            let problem = node.problem(withTimesOf: after)
+                ?? node.problem(withDeadLettersOf: after, cluster: image.configuration(.broker, name: ""))
+        {
+            throw ApiError(.invalidConfig, message: "\(problem)")
+        }
+        var records: [VersionedRecord] = []
+        if kind == .topic {
+            try checkTopic(after)
+            guard let replicas = image.topic(named: resource.name)?.partitions.values.map(\.replicas) else {
+                throw ApiError(.unknownTopicOrPartition, message: "The topic '\(resource.name)' does not exist.")
+            }
+            let former = QueueConfiguration(before)
+            let queue = QueueConfiguration(after)
+            after = withQueueDefaults(after, replicas: replicas, isNew: !former.isQueue)
+            if queue != former || queue.isQueue {
+                try checkQueue(resource.name, configuration: after, replicas: replicas)
+            }
+            if queue.isQueue, !former.isQueue { records = groupRecords(ofQueue: resource.name) }
+            records += try changeTiering(resource.name, after: &after, before: before)
+        }
+        for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
+            records.append(Controller.configRecord(kind, name: resource.name, key: key, value: after[key]))
+        }
+        return records
+    }
+
+    private func checkResource(_ resource: ResourceChange) throws(ApiError) -> ConfigurationResource.Kind {
+        guard let kind = ConfigurationResource.Kind(rawValue: resource.type), kind != .brokerLogger else {
+            throw ApiError(.invalidRequest, message: "Unknown resource type \(resource.type)")
+        }
+        switch kind {
+        case .topic where resource.name.isEmpty:
+            throw ApiError(.invalidRequest, message: "Default topic resources are not allowed.")
+        case .topic:
+            if let problem = TopicName.validationError(for: resource.name) {
+                throw ApiError(.invalidTopicException, message: "Topic name is invalid: \(problem)")
+            }
+        case .broker where !resource.name.isEmpty:
+            guard let id = Int32(resource.name), id >= 0 else {
+                throw ApiError(.invalidRequest, message: "Node id must be an integer, but it is: \(resource.name)")
+            }
+            // Brokers forward requests, so the controller may decide about another registered broker.
+            guard id == node.nodeId || image.brokers[NodeId(id)] != nil else {
+                throw ApiError(
+                    .invalidRequest,
+                    message: "Unexpected broker id, expected \(node.nodeId), but received \(resource.name)")
+            }
+        case .group where resource.name.isEmpty:
+            throw ApiError(.invalidRequest, message: "Default group resources are not allowed.")
+        case .group where DefinitionShard.isShard(resource.name):
+            throw ApiError(
+                .invalidRequest, message: "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
+        case .group where resource.name == BalanceLedger.group:
+            throw ApiError(
+                .invalidRequest,
+                message: "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
+        case .clientMetrics where resource.name.isEmpty:
+            throw ApiError(.invalidRequest, message: "Subscription name can't be empty")
+        default: break
+        }
+        return kind
+    }
+
+    private func value(
+        of change: ConfigurationChange, kind: ConfigurationResource.Kind, before: [String: String]
+    ) throws(ApiError) -> String? {
+        guard let table = Controller.table(kind) else { throw ApiError(.invalidRequest) }
+        guard let operation = change.operation else { throw ApiError(.unknownServerError) }
+        if operation == .delete { return nil }
+        guard let value = change.value else {
+            throw ApiError(.invalidRequest, message: "Null value not supported for : \(change.key)")
+        }
+        if operation == .set { return value }
+        guard let key = table[change.key], key.kind == .list else {
+            throw ApiError(
+                .invalidConfig,
+                message: "Can't \(operation == .append ? "APPEND" : "SUBTRACT") to key"
+                    + " \(change.key) because its type is not LIST.")
+        }
+        var items = splitList(before[change.key] ?? effectiveDefault(kind, key: change.key) ?? "")
+        for item in splitList(value) {
+            if operation == .subtract {
+                items.removeAll { $0 == item }
+            } else if !items.contains(item) {
+                items.append(item)
+            }
+        }
+        return items.joined(separator: ",")
+    }
+
+    private func effectiveDefault(_ kind: ConfigurationResource.Kind, key: String) -> String? {
+        kind == .topic ? layers(topic: [:])[key] : Controller.table(kind)?[key]?.defaultValue
+    }
+
+    package static func table(_ kind: ConfigurationResource.Kind) -> KeyTable? {
+        switch kind {
+        case .topic: .topic
+        case .broker: .broker
+        case .group: .group
+        case .clientMetrics: .clientMetrics
+        case .brokerLogger: nil
+        }
+    }
+
+    /// Keys that Kafka can change while a broker runs. Martlet reads them at a start only, and rejects a change that
+    /// would have no effect.
+    private static let restartOnlySettings: Set<String> = ["listeners", "listener.security.protocol.map"]
+
+    private func checkValue(
+        _ kind: ConfigurationResource.Kind, name: String, key: String, value: String
+    ) throws(ApiError) {
+        switch kind {
+        case .topic: try checkTopicValue(key, value: value)
+        case .broker where key.hasPrefix(TieringConfiguration.removalPrefix):
+            try checkRemoval(key, value: value, of: name)
+        case .broker where key.hasPrefix(TieringConfiguration.writerPrefix):
+            try checkWriter(key, value: value, of: name)
+        case .broker where ListenerKey.isStore(key):
+            guard !name.isEmpty else {
+                throw ApiError(
+                    .invalidRequest,
+                    message:
+                        "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
+            }
+            try checkLength(value)
+        case .broker:
+            try check(key, value: value, in: .broker, as: "broker")
+            let mode = KeyTable.broker[key]?.mode
+            if ListenerKey.isStore("listener.name.x.\(key)") {
+                throw ApiError(
+                    .invalidRequest,
+                    message:
+                        "These security configs can be dynamically updated only per-listener using the listener prefix: [\(key)]"
+                )
+            }
+            if mode == .readOnly || Controller.restartOnlySettings.contains(key) || key.hasPrefix("ssl.") {
+                throw ApiError(.invalidRequest, message: "Cannot update these configs dynamically: [\(key)]")
+            }
+            if mode == .perBroker, name.isEmpty {
+                throw ApiError(
+                    .invalidRequest,
+                    message:
+                        "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
+            }
+            if key == "cordoned.log.dirs" { try checkCordoned(name, value: value) }
+            try checkBalanceSetting(key, value: value, of: name)
+        case .group:
+            try check(key, value: value, in: .group, as: "group")
+            if key == QueueConfiguration.singleActiveKey, isTrue(value) {
+                try requireQueueSupport(image.brokers.keys, code: .invalidConfig)
+            }
+        case .clientMetrics: try check(key, value: value, in: .clientMetrics, as: "client metrics")
+        case .brokerLogger: break
+        }
+    }
+
+    /// Checks cordoned log directories (KIP-1066). Only the controller's own node knows its directories.
+    private func checkCordoned(_ broker: String, value: String) throws(ApiError) {
+        guard image.knowsCordonedDirectories else {
+            throw ApiError(
+                .invalidConfig,
+                message:
+                    "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
+            )
+        }
+        if broker == String(node.nodeId), let problem = node.cordonedDirectoriesError(splitList(value)) {
+            throw ApiError(.invalidRequest, message: problem)
+        }
+    }
+
+    /// Checks values that exclude each other.
+    func checkTopic(_ configuration: [String: String]) throws(ApiError) {
+        let layers = layers(topic: configuration)
+        let shortest = "min.compaction.lag.ms"
+        let longest = "max.compaction.lag.ms"
+        guard let least = layers[shortest].flatMap(parseInteger), let most = layers[longest].flatMap(parseInteger),
+            least > most
+        else { return }
+        throw ApiError(
+            .invalidConfig, message: "conflict topic config setting \(shortest) (\(least)) > \(longest) (\(most))")
+    }
+
+    func checkTopicValue(_ key: String, value: String) throws(ApiError) {
+        try check(key, value: value, in: .topic, as: "topic")
+    }
+
+    private func check(_ name: String, value: String, in table: KeyTable, as what: String) throws(ApiError) {
+        if what == "broker", KeyTable.isCustom(name), max(name.utf8.count, value.utf8.count) <= Int(Int16.max) {
+            return
+        }
+        guard let key = table[name] else {
+            let hint = table.suggestion(for: name).map { ", did you mean \($0)?" } ?? ""
+            throw ApiError(.invalidConfig, message: "Unknown \(what) config name: \(name)\(hint)")
+        }
+        try checkLength(value)
+        if let problem = key.validationError(for: value) {
+            throw ApiError(.invalidConfig, message: "Invalid value \(value) for configuration \(name): \(problem)")
+        }
+        if key.support == .refused, value != key.defaultValue {
+            throw ApiError(
+                .invalidConfig, message: "\(name) is not supported, and ignoring it could weaken durability.")
+        }
+        let feature: ClusterFeature? = what == "topic" ? .topicSettings : what == "group" ? .groupSettings : nil
+        let ofKey = name == TopicConfiguration.dedupKey ? featureGaps[.delaysAndIds] : nil
+        if key.isExtension, let feature, let gap = ofKey ?? featureGaps[feature] {
+            throw ApiError(
+                .invalidConfig,
+                message: "\(name) cannot be set until \(gap.enablingCondition): not all nodes would keep and obey it.")
+        }
+    }
+
+    private func checkLength(_ value: String) throws(ApiError) {
+        guard value.utf8.count > Int(Int16.max) else { return }
+        throw ApiError(
+            .invalidConfig,
+            message:
+                "The configuration value cannot be added because it exceeds the maximum value size of \(Int16.max) bytes."
+        )
+    }
+
+    // MARK: Layers
+
+    /// The layers of configuration that apply to a topic.
+    package func layers(topic: [String: String]) -> TopicLayers {
+        TopicLayers(
+            topic: topic, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+            clusterDynamic: image.configuration(.broker, name: ""), node: node)
+    }
+
+    /// All settings of a new topic with `configuration`, for the CreateTopics response.
+    func describeTopic(_ configuration: [String: String]) -> [CreateTopicsResponse.CreatableTopicConfigs] {
+        let layers = layers(topic: configuration)
+        return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || configuration[$0.name] != nil }.map { key in
+            let found = layers.all(key.name).first
+            return CreateTopicsResponse.CreatableTopicConfigs {
+                $0.name = key.name
+                $0.value = found?.value
+                $0.configSource = found?.source.rawValue ?? TopicLayers.Source.defaultValue.rawValue
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+// Deletion of topics.
+
+import Basics
+import ClusterImage
+import Configuration
+package import KafkaProtocol
+
+extension Controller {
+    /// A topic in a DeleteTopics request: its name or its id.
+    private struct TopicReference: Hashable {
+        var name: String?
+        var id = Uuid.zero
+    }
+
+    /// Decides a DeleteTopics request. `quota` counts the partitions of the topics.
+    package func deleteTopics(
+        _ request: DeleteTopicsRequest, quota: PartitionQuota = { _ in true }
+    ) -> Decision<DeleteTopicsResponse> {
+        var decision = Decision(reply: DeleteTopicsResponse())
+        let requested =
+            request.topicNames.map { TopicReference(name: $0) }
+            + request.topics.map { TopicReference(name: $0.name, id: $0.topicId) }
+        let counts = Dictionary(requested.map { ($0, 1) }, uniquingKeysWith: +)
+        var left = counts
+        for entry in requested {
+            guard left.removeValue(forKey: entry) != nil else { continue }
+            let topic = entry.name.map { image.topic(named: $0) } ?? image.topics[entry.id]
+            // A topic that the request has by name and by id gets one result, under its name.
+            if entry.name == nil, let topic, counts[TopicReference(name: topic.name)] == 1 { continue }
+            var (code, message) = deletionError(for: entry, topic: topic, counts: counts)
+            if code == .none, let topic, !quota(topic.partitions.count) {
+                code = ApiError.quotaExceeded.code
+                message = ApiError.quotaExceeded.message
+            }
+            decision.reply.responses.append(
+                DeleteTopicsResponse.DeletableTopicResult {
+                    $0.name = entry.name ?? topic?.name
+                    $0.topicId = entry.id == .zero ? topic?.id ?? .zero : entry.id
+                    $0.errorCode = code
+                    $0.errorMessage = message
+                })
+            guard let topic, code == .none else { continue }
+            decision.records.append(
+                VersionedRecord(.removeTopic(RemoveTopicRecord { $0.topicId = topic.id }), version: 0))
+            decision.records += groupRemoval(ofDeleted: topic.name) + objectRemoval(ofDeleted: topic)
+        }
+        return decision
+    }
+
+    /// Returns why a topic is not deleted. A topic that the request has twice is not deleted: one of the two may be a
+    /// mistake.
+    private func deletionError(
+        for entry: TopicReference, topic: TopicImage?, counts: [TopicReference: Int]
+    ) -> (ErrorCode, String?) {
+        let isNamed = entry.name != nil
+        if isNamed, entry.id != .zero { return (.invalidRequest, "You may not specify both topic name and topic id.") }
+        if !isNamed, entry.id == .zero { return (.invalidRequest, "Neither topic name nor id were specified.") }
+        if counts[entry, default: 0] > 1 { return (.invalidRequest, "Duplicate topic \(isNamed ? "name" : "id").") }
+        guard let topic else {
+            return isNamed
+                ? (.unknownTopicOrPartition, "This server does not host this topic-partition.")
+                : (.unknownTopicId, "This server does not host this topic ID.")
+        }
+        if isNamed, counts[TopicReference(id: topic.id)] != nil {
+            return (.invalidRequest, "The provided topic name maps to an ID that was already supplied.")
+        }
+        return node.bool("delete.topic.enable") ? (.none, nil) : (.topicDeletionDisabled, "Topic deletion is disabled.")
+    }
+}

@@ -1,0 +1,173 @@
+// Finalized feature levels of the cluster (KIP-584, KIP-778), and the unregistration of controllers.
+//
+// Rule: a request changes all its features or none. This controller, every registered broker and every registered
+// controller must support a level.
+
+package import Basics
+import ClusterImage
+import Configuration
+package import KafkaProtocol
+
+extension Controller {
+    /// Decides an UpdateFeatures request. Each rejection has the code INVALID_UPDATE_VERSION and a text. `kraftVersion`
+    /// is the present level of the quorum, which is no metadata record: the caller raises it if the decision has no
+    /// error. `voters` are those of the quorum.
+    package func updateFeatures(
+        _ request: UpdateFeaturesRequest, kraftVersion: Int16 = 1, voters: [NodeId] = []
+    ) -> Decision<UpdateFeaturesResponse> {
+        var records: [VersionedRecord] = []
+        // A feature may depend on a level that the same request sets.
+        let wanted = Dictionary(request.featureUpdates.map { ($0.feature, $0.maxVersionLevel) }) { _, last in last }
+        for update in request.featureUpdates {
+            let isKraftVersion = update.feature == "kraft.version"
+            let current = isKraftVersion ? kraftVersion : image.level(of: update.feature)
+            if let reason = updateError(for: update, current: current, voters: voters)
+                ?? missingDependency(of: update, wanted: wanted)
+            {
+                return Decision(
+                    reply: UpdateFeaturesResponse {
+                        $0.errorCode = .invalidUpdateVersion
+                        $0.errorMessage =
+                            "The update failed for all features since the following feature had an error:"
+                            + " Invalid update version \(update.maxVersionLevel) for feature \(update.feature). \(reason)"
+                    })
+            }
+            guard update.maxVersionLevel != current, !isKraftVersion else { continue }
+            let record = FeatureLevelRecord {
+                $0.name = update.feature
+                $0.featureLevel = update.maxVersionLevel
+            }
+            records.append(VersionedRecord(.featureLevel(record), version: 0))
+            if update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0 {
+                records += clusterWideMinIsrRecords
+            }
+        }
+        let reply = UpdateFeaturesResponse {
+            $0.errorMessage = nil
+            $0.results = request.featureUpdates.map { update in
+                UpdateFeaturesResponse.UpdatableFeatureResult {
+                    $0.feature = update.feature
+                    $0.errorMessage = "NONE"
+                }
+            }
+        }
+        return Decision(records: request.validateOnly ? [] : records, reply: reply)
+    }
+
+    static let eligibleLeaders = "eligible.leader.replicas.version"
+    /// The first level of `metadata.version` whose records have eligible leader replicas.
+    private static let levelOfEligibleLeaders: Int16 = 23
+
+    /// Records that give the whole cluster one `min.insync.replicas`: with eligible leader replicas, all leaders and
+    /// the controller must use the same value (KIP-966).
+    private var clusterWideMinIsrRecords: [VersionedRecord] {
+        let key = "min.insync.replicas"
+        var records: [VersionedRecord] = []
+        if image.configuration(.broker, name: "")[key] == nil {
+            records.append(Controller.configRecord(.broker, name: "", key: key, value: node[key] ?? "1"))
+        }
+        for (resource, values) in image.configurations.sorted(by: { $0.key < $1.key })
+        where resource.kind == .broker && !resource.name.isEmpty && values[key] != nil {
+            records.append(Controller.configRecord(.broker, name: resource.name, key: key, value: nil))
+        }
+        return records
+    }
+
+    private func missingDependency(
+        of update: UpdateFeaturesRequest.FeatureUpdateKey, wanted: [String: Int16]
+    ) -> String? {
+        let name = "metadata.version"
+        guard update.feature == Controller.eligibleLeaders, update.maxVersionLevel > 0,
+            wanted[name] ?? image.level(of: name) < Controller.levelOfEligibleLeaders
+        else { return nil }
+        return "\(update.feature) could not be set to \(update.maxVersionLevel) because it depends on \(name) level"
+            + " \(Controller.levelOfEligibleLeaders)"
+    }
+
+    /// Levels of `metadata.version` that changed the format of records. A downgrade must not cross one of them.
+    private static let formatChangingLevels: Set<Int16> = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33]
+
+    private func updateError(
+        for update: UpdateFeaturesRequest.FeatureUpdateKey, current: Int16, voters: [NodeId]
+    ) -> String? {
+        let name = update.feature
+        let wanted = update.maxVersionLevel
+        // Version 0 has only a flag, which allows a safe downgrade.
+        let kind = update.allowDowngrade ? FeatureUpgrade.safeDowngrade : FeatureUpgrade(rawValue: update.upgradeType)
+        guard let kind else { return "The controller does not support the given upgrade type." }
+        if wanted < 0 { return "A feature version cannot be less than 0." }
+        guard let known = SupportedFeatures.all.first(where: { $0.name == name })?.range else {
+            return "Local controller \(node.nodeId) does not support this feature."
+        }
+        guard wanted == 0 && known.lowerBound == 0 || known.contains(wanted) else {
+            return "Local controller \(node.nodeId) only supports versions \(known.lowerBound)-\(known.upperBound)"
+        }
+        if let reason = unsupportedReason(on: nodesWithout(name, level: wanted), level: wanted) ?? unregistered(voters)
+        {
+            return reason
+        }
+        if name == "kraft.version", wanted < current { return "The level of the quorum cannot be lowered." }
+        if wanted < current {
+            if kind == .upgrade {
+                return "Can't downgrade the version of this feature without setting the upgrade type to either safe or"
+                    + " unsafe downgrade."
+            }
+            if name == "metadata.version", !Controller.formatChangingLevels.isDisjoint(with: (wanted + 1)...current) {
+                return kind == .unsafeDowngrade
+                    ? "Unsafe metadata downgrade is not supported in this version."
+                    : "Refusing to perform the requested downgrade because it might delete metadata information."
+            }
+        }
+        if wanted > current, kind != .upgrade { return "Can't downgrade to a newer version." }
+        return nil
+    }
+
+    /// The first level of `metadata.version` at which controllers register (KIP-919).
+    private static let levelOfControllers: Int16 = 15
+
+    /// Returns an error if a voter has not registered: the features that it supports are unknown.
+    private func unregistered(_ voters: [NodeId]) -> String? {
+        guard image.level(of: "metadata.version") >= Controller.levelOfControllers else { return nil }
+        let missing = voters.sorted().first { $0.rawValue != node.nodeId && image.controllers[$0] == nil }
+        return missing.map { "Controller \($0) has not registered, so it is unknown whether it supports this feature." }
+    }
+
+    /// Returns the registered nodes that do not support `level`, sorted by id.
+    private func nodesWithout(_ feature: String, level: Int16) -> [String] {
+        guard level > 0, feature != "kraft.version" else { return [] }
+        let brokers = image.brokers.values.sorted { $0.id < $1.id }
+            .filter { !($0.features[feature]?.contains(level) ?? false) }
+        let controllers = image.controllers.sorted { $0.key < $1.key }.filter { _, record in
+            !record.features.contains {
+                $0.name == feature && $0.minSupportedVersion <= level && level <= $0.maxSupportedVersion
+            }
+        }
+        return brokers.map { "Broker \($0.id)" } + controllers.map { "Controller \($0.key)" }
+    }
+
+    private func unsupportedReason(on nodes: [String], level: Int16) -> String? {
+        nodes.first.map { "\($0) does not support version \(level) of this feature." }
+    }
+
+    /// Decides an UnregisterController request (KIP-1073).
+    package func unregisterController(_ controller: NodeId) -> Decision<UnregisterControllerResponse> {
+        guard image.controllers[controller] != nil else {
+            return Decision(
+                reply: UnregisterControllerResponse {
+                    $0.errorCode = .controllerIdNotRegistered
+                    $0.errorMessage = "Controller ID \(controller) is not currently registered."
+                })
+        }
+        let record = UnregisterControllerRecord { $0.controllerId = controller.rawValue }
+        return Decision(
+            records: [VersionedRecord(.unregisterController(record), version: 0)],
+            reply: UnregisterControllerResponse { $0.errorMessage = "" })
+    }
+}
+
+/// The kind of change that a request allows (KIP-778).
+private enum FeatureUpgrade: Int8 {
+    case upgrade = 1
+    case safeDowngrade = 2
+    case unsafeDowngrade = 3
+}

@@ -1,0 +1,131 @@
+// Validation and defaults for queue topics and topics with an expiry or length limit. Apache Kafka brokers and older
+// releases would ignore these settings, so they get no replicas of such topics.
+
+import Basics
+import ClusterImage
+import Configuration
+import KafkaProtocol
+
+extension Controller {
+    /// Returns the topic configuration with queue defaults filled in. A new single-replica queue gets fsync, its only
+    /// protection against data loss.
+    func withQueueDefaults(_ configuration: [String: String], replicas: [[NodeId]], isNew: Bool) -> [String: String] {
+        guard case let queue = QueueConfiguration(configuration), queue.isQueue || queue.isDeclared else {
+            return configuration
+        }
+        var defaults = QueueConfiguration.topicDefaults
+        if isNew, replicas.first?.count == 1 { defaults["durability"] = "fsync" }
+        return configuration.merging(defaults) { own, _ in own }
+    }
+
+    /// Gives a new queue or its dead-letter topic up to three replicas, unless the request or the operator has chosen a
+    /// number. AMQP clients cannot ask for replicas, and expect a queue to outlive a node.
+    func applyQueueReplication(
+        to topic: inout CreateTopicsRequest.CreatableTopic, configuration: inout [String: String]
+    ) {
+        let queue = QueueConfiguration(configuration)
+        guard queue.isQueue || queue.isDeclared || topic.name.hasPrefix(TopicName.queueDeadLettersPrefix),
+            topic.replicationFactor == -1, topic.assignments.isEmpty,
+            node.origin(of: "default.replication.factor") == .defaultValue
+        else { return }
+        let count = image.brokers.values.count { $0.supportsQueues && !$0.isCordoned }
+        topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
+        let key = Controller.minimumInSync
+        if count >= 3, configuration[key] == nil, layers(topic: [:])[key] == "1" { configuration[key] = "2" }
+    }
+
+    /// Checks the settings of queues in the configuration of the topic `name`, whose partitions have these replicas.
+    func checkQueue(_ name: String, configuration: [String: String], replicas: [[NodeId]]) throws(ApiError) {
+        let queue = QueueConfiguration(configuration)
+        guard queue.usesQueueFeatures else { return }
+        guard !TopicName.isInternal(name) else {
+            throw ApiError(.invalidConfig, message: "\(name) is internal, and cannot be a queue.")
+        }
+        if queue.isQueue || queue.isDeclared, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
+        if queue.isQueue, splitList(configuration["cleanup.policy"] ?? "").contains("compact") {
+            throw ApiError(
+                .invalidConfig, message: "A queue cannot be compacted: that would delete records which nobody has done."
+            )
+        }
+        let groups = queue.groups(ofTopic: name)
+        if queue.hasLimit, groups.isEmpty {
+            throw ApiError(
+                .invalidConfig,
+                message: "A limit counts the records that share groups have not done, and the topic names none: set"
+                    + " \(QueueConfiguration.groupsKey), too, or \(QueueConfiguration.queueKey)=true.")
+        }
+        guard groups.count <= Controller.maxQueueGroups else {
+            throw ApiError(
+                .invalidConfig,
+                message: "\(QueueConfiguration.groupsKey) may name at most \(Controller.maxQueueGroups) groups.")
+        }
+        try requireQueueSupport(replicas.joined(), code: .invalidConfig)
+    }
+
+    private static let maxQueueGroups = 100
+
+    static func tooManyPartitions(ofQueue name: String) -> ApiError {
+        ApiError(
+            .invalidPartitions,
+            message:
+                "The queue \(name) can have one partition only, since its order and its length are those of one log. Any number of workers"
+                + " can share it.")
+    }
+
+    /// The settings of queues that a topic has.
+    func queue(_ topic: String) -> QueueConfiguration { QueueConfiguration(image.configuration(.topic, name: topic)) }
+
+    /// Throws if any of `brokers` lacks queue support.
+    func requireQueueSupport(_ brokers: some Sequence<NodeId>, code: ErrorCode) throws(ApiError) {
+        let others = Set(brokers).filter { image.brokers[$0]?.supportsQueues == false }.sorted()
+        guard !others.isEmpty else { return }
+        let names = others.map(\.description).joined(separator: ", ")
+        throw ApiError(
+            code,
+            message:
+                "\(others.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an older release of Martlet, and"
+                + " would not obey the settings of queues. Upgrade first, or use other brokers.")
+    }
+
+    /// Returns the records that set missing defaults on the queue's share group.
+    func groupRecords(ofQueue name: String) -> [VersionedRecord] {
+        let known = image.configuration(.group, name: name)
+        return QueueConfiguration.groupDefaults.filter { known[$0.key] == nil }.sorted { $0.key < $1.key }
+            .map { Controller.configRecord(.group, name: name, key: $0.key, value: $0.value) }
+    }
+
+    /// A new queue must not take over the group of somebody else.
+    func checkGroupIsFree(forQueue name: String) throws(ApiError) {
+        guard !image.configuration(.group, name: name).isEmpty else { return }
+        throw ApiError(
+            .invalidConfig,
+            message:
+                "A queue has a group of its name, and the group '\(name)' has settings already. Remove them, or choose another name."
+        )
+    }
+
+    /// The records that remove the settings of the group of a deleted topic, if that was a queue.
+    func groupRemoval(ofDeleted name: String) -> [VersionedRecord] {
+        guard queue(name).isQueue else { return [] }
+        return image.configuration(.group, name: name).keys.sorted().map {
+            Controller.configRecord(.group, name: name, key: $0, value: nil)
+        }
+    }
+}
+
+extension ClusterImage {
+    /// Whether the topic is a queue or an AMQP stream.
+    package func isQueue(topic name: String) -> Bool {
+        let queue = QueueConfiguration(configuration(.topic, name: name))
+        return queue.isQueue || queue.isDeclared
+    }
+
+    /// Whether the default `durability` of a topic is `fsync`. Users of queues expect a confirmed message to survive a
+    /// power loss on all nodes, and that includes its delay, its dead letter and its acknowledgement. A transaction
+    /// that its coordinator has forgotten would block the queue.
+    package func syncsByDefault(topic name: String) -> Bool {
+        if TopicName.queueState.contains(name) { return topics.values.contains { isQueue(topic: $0.name) } }
+        return isQueue(topic: name) || TopicName.day(ofDelayed: name) != nil
+            || name.hasPrefix(TopicName.queueDeadLettersPrefix)
+    }
+}

@@ -1,0 +1,169 @@
+// The first records of the metadata log, and the registration, unfencing and fencing of brokers.
+
+package import Basics
+package import ClusterImage
+import Configuration
+package import KafkaProtocol
+
+/// The features that this release supports, with their levels and the initial level of a new cluster.
+package enum SupportedFeatures {
+    package static let all: [(name: String, range: ClosedRange<Int16>, initial: Int16)] = [
+        ("metadata.version", 7...33, 33),
+        ("eligible.leader.replicas.version", 0...1, 1),
+        ("group.version", 0...1, 1),
+        ("share.version", 0...2, 2),
+        ("streams.version", 0...1, 1),
+        ("transaction.version", 0...2, 2),
+        ("kraft.version", 0...1, 1),
+    ]
+
+    /// Returns the supported features as a request or record of a registration has them, and the level of
+    /// `ClusterFeature`.
+    package static func registered<Feature: FeatureFields>(hasBucket: Bool = false) -> [Feature] {
+        all.map { Feature(name: $0.name, levels: $0.range) }
+            + [
+                Feature(name: BrokerImage.queuesFeature, levels: 0...1),
+                Feature(name: ClusterFeature.levelName, levels: 0...ClusterFeature.latestLevel),
+            ] + (hasBucket ? [Feature(name: BrokerImage.bucketFeature, levels: 0...1)] : [])
+    }
+
+    /// The feature levels of a new cluster. The level of `kraft.version` is in a control record.
+    package static var bootstrapRecords: [VersionedRecord] {
+        all.filter { $0.name != "kraft.version" }.map { feature in
+            let record = FeatureLevelRecord {
+                $0.name = feature.name
+                $0.featureLevel = feature.initial
+            }
+            return VersionedRecord(.featureLevel(record), version: 0)
+        }
+    }
+}
+
+/// The registration that a broker sends.
+package struct BrokerDescription: Sendable {
+    package var id: NodeId
+    package var incarnation: Uuid
+    package var endpoints: [RegisterBrokerRecord.BrokerEndpoint]
+    package var rack: String?
+    package var directories: [Uuid]
+    /// The levels that it supports.
+    package var features: [RegisterBrokerRecord.BrokerFeature]
+
+    package init(
+        id: NodeId, incarnation: Uuid, endpoints: [RegisterBrokerRecord.BrokerEndpoint], rack: String?,
+        directories: [Uuid], features: [RegisterBrokerRecord.BrokerFeature] = SupportedFeatures.registered()
+    ) {
+        self.id = id
+        self.incarnation = incarnation
+        self.endpoints = endpoints
+        self.rack = rack
+        self.directories = directories
+        self.features = features
+    }
+}
+
+extension Controller {
+    /// The first records of a new cluster, as one transaction. `formatted` are the records that were written when the
+    /// metadata log directory was formatted.
+    package func bootstrap(_ formatted: [VersionedRecord]) -> [VersionedRecord] {
+        var records: [VersionedRecord] = []
+        records.append(
+            VersionedRecord(.beginTransaction(BeginTransactionRecord { $0.name = "Bootstrap records" }), version: 0))
+        records += formatted
+        records.append(
+            Controller.configRecord(
+                .broker, name: "", key: "min.insync.replicas", value: node["min.insync.replicas"] ?? "1"))
+        records.append(VersionedRecord(.endTransaction(EndTransactionRecord()), version: 0))
+        return records
+    }
+
+    /// Aborts the metadata transaction that a former controller has left open: no record would take effect before its
+    /// end.
+    package func abandonTransaction() -> [VersionedRecord] {
+        guard image.isInTransaction else { return [] }
+        let abort = AbortTransactionRecord { $0.reason = "the controller that began it has failed" }
+        return [VersionedRecord(.abortTransaction(abort), version: 0)]
+    }
+
+    /// Registers a controller.
+    package func registerController(
+        id: NodeId, incarnation: Uuid, endpoints: [RegisterControllerRecord.ControllerEndpoint],
+        features: [RegisterControllerRecord.ControllerFeature] = SupportedFeatures.registered()
+    ) -> [VersionedRecord] {
+        let record = RegisterControllerRecord {
+            $0.controllerId = id.rawValue
+            $0.incarnationId = incarnation
+            $0.endPoints = endpoints
+            $0.features = features
+        }
+        return [VersionedRecord(.registerController(record), version: 0)]
+    }
+
+    /// Why a broker cannot register: it does not support a finalized feature level (KIP-584), or a directory id is zero
+    /// or not unique.
+    package func registrationError(for broker: BrokerDescription) -> ErrorCode? {
+        for (name, level) in image.features where level > 0 {
+            let known = broker.features.first { $0.name == name }
+            guard let known else {
+                if name == "metadata.version" { return .invalidRegistration }
+                continue
+            }
+            if level < known.minSupportedVersion || level > known.maxSupportedVersion { return .unsupportedVersion }
+        }
+        let directories = Set(broker.directories)
+        let others = image.brokers.values.filter { $0.id != broker.id }.flatMap(\.directories)
+        let isDistinct = directories.count == broker.directories.count && directories.isDisjoint(with: others)
+        return isDistinct && !directories.contains(.zero) ? nil : .invalidRegistration
+    }
+
+    /// Registers a broker, which begins fenced; other replicas lead the partitions of its former incarnation, which the
+    /// caller knows to be dead. `epoch` is the offset that the registration record will have. `hadCleanShutdown` says
+    /// whether the former incarnation had a clean shutdown.
+    package func register(_ broker: BrokerDescription, epoch: Offset, hadCleanShutdown: Bool = true)
+        -> [VersionedRecord]
+    {
+        let record = RegisterBrokerRecord {
+            $0.brokerId = broker.id.rawValue
+            $0.incarnationId = broker.incarnation
+            $0.brokerEpoch = epoch.rawValue
+            $0.endPoints = broker.endpoints
+            $0.rack = broker.rack
+            $0.fenced = true
+            $0.logDirs = broker.directories
+            $0.features = broker.features
+        }
+        return [VersionedRecord(.registerBroker(record), version: image.recordVersions.registerBroker)]
+            + partitionsOfFormer(broker.id, hadCleanShutdown: hadCleanShutdown)
+    }
+
+    /// Unfences a registered broker; partitions without a leader hold an election.
+    package func unfence(_ broker: NodeId) -> [VersionedRecord] {
+        guard let registered = image.brokers[broker], registered.isFenced else { return [] }
+        return [registered.change(version: 0) { $0.fenced = -1 }] + partitionsUnfenced(for: broker)
+    }
+
+    /// Fences a broker at the end of its controlled shutdown.
+    package func fence(_ broker: NodeId) -> [VersionedRecord] {
+        guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
+        // A single broker keeps its leaderships: no other broker needs the change.
+        let left = image.brokers.count > 1 ? partitionsFenced(from: broker) : []
+        return left + [
+            registered.change(version: 1) {
+                $0.fenced = 1
+                $0.inControlledShutdown = 1
+            }
+        ]
+    }
+}
+
+extension BrokerImage {
+    /// The record of a change of this registration. `version` is the first one with the fields that `fill` sets.
+    func change(version: Int16, fill: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
+        var change = BrokerRegistrationChangeRecord {
+            $0.brokerId = id.rawValue
+            $0.brokerEpoch = epoch
+        }
+        fill(&change)
+        return VersionedRecord(.brokerRegistrationChange(change), version: version)
+    }
+}

@@ -1,0 +1,44 @@
+// Per-broker replica capacity. Each replica needs an open file, and a broker without free file descriptors could
+// neither open a new log nor accept a connection to delete the topic. Brokers therefore report their replica limit, and
+// the controller rejects assignments beyond it.
+
+import Basics
+import ClusterImage
+import KafkaProtocol
+
+/// How many more replicas each broker can open. There is no limit for a broker that has not reported one.
+struct ReplicaCapacity {
+    private var remaining: [NodeId: Int] = [:]
+
+    /// `limits` has the number of replicas that a broker has files for.
+    init(_ limits: [NodeId: Int], in image: ClusterImage) {
+        for (id, limit) in limits { remaining[id] = limit - image.replicaCounts[id, default: 0] }
+    }
+
+    func isFull(_ broker: NodeId) -> Bool { remaining[broker].map { $0 <= 0 } ?? false }
+
+    mutating func reserve(_ broker: NodeId) { remaining[broker]? -= 1 }
+
+    /// Reserves files for new partitions, or throws and reserves none.
+    mutating func reserve(for records: [VersionedRecord]) throws(ApiError) {
+        var brokers: [NodeId] = []
+        for case .partition(let made) in records.map(\.record) { brokers += made.replicas.map(NodeId.init) }
+        try reserve(brokers)
+    }
+
+    /// Reserves files for a replica on each of `brokers`, or throws and reserves none. A broker occurs once for each
+    /// replica.
+    mutating func reserve(_ brokers: [NodeId]) throws(ApiError) {
+        var added: [NodeId: Int] = [:]
+        for id in brokers where remaining[id] != nil { added[id, default: 0] += 1 }
+        for (id, count) in added.sorted(by: { $0.key < $1.key }) {
+            guard let capacity = remaining[id], count > capacity else { continue }
+            throw ApiError(
+                .policyViolation,
+                message:
+                    "Broker \(id) would get \(count) more partitions, but its limit of open files allows only \(max(0, capacity)) more."
+                    + " Raise the limit of broker \(id) (ulimit -n, LimitNOFILE), or delete topics.")
+        }
+        for (id, count) in added { remaining[id]? -= count }
+    }
+}

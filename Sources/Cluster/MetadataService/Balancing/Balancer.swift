@@ -1,0 +1,197 @@
+// Runs the partition balancer: periodically plans a step on the thread pool, appends its records and logs progress.
+// Exists only while this node is the active controller and `martlet.balance` is enabled.
+//
+// Owner: the controller's loop.
+
+package import Balance
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import KafkaConnection
+import KafkaProtocol
+
+/// The balancer's state, for metrics.
+package struct BalanceStatus: Sendable {
+    package var report: BalanceReport
+    /// The moves that this controller has begun.
+    package var moveCounts: [BalanceMove.Reason: Int] = [:]
+}
+
+final class Balancer {
+    /// The least time between two steps, unless the interval is shorter.
+    private static let stepDelay: Duration = .seconds(1)
+
+    private unowned let driver: MetadataDriver
+    private var loads = BalanceLoads()
+    private(set) var status: BalanceStatus
+    /// The image of the last step.
+    private var image: ClusterImage
+    /// The copies in progress at the end of the last step.
+    private var copies: [BalanceMove] = []
+    private var isDeciding = false
+    /// Whether a change during the current step calls for another step soon.
+    private var hasPendingChanges = false
+    private var isClosed = false
+    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.beginStep() }
+
+    init(_ driver: MetadataDriver) {
+        self.driver = driver
+        image = driver.controller.image
+        status = BalanceStatus(
+            report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
+        loads.recordBrokers(of: image, at: driver.loop.now)
+        beginStepSoon()
+    }
+
+    func close() {
+        isClosed = true
+        timer.cancel()
+    }
+
+    private var interval: Duration { driver.controller.image.balanceSettings(driver.node).interval }
+
+    func record(_ load: BalanceLoads.Load, of broker: NodeId) {
+        if loads.record(load, of: broker, in: driver.controller.image, at: driver.loop.now) { beginStepSoon() }
+    }
+
+    func imageChanged() {
+        let now = driver.controller.image
+        loads.recordBrokers(of: now, at: driver.loop.now)
+        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) {
+            beginStepSoon()
+        }
+    }
+
+    private func partition(of move: BalanceMove) -> PartitionImage? {
+        driver.controller.image.topic(named: move.partition.topic)?.partitions[move.partition.partition]
+    }
+
+    private func isRunning(_ copy: BalanceMove) -> Bool { partition(of: copy)?.adding == [copy.to] }
+
+    private func beginStepSoon() {
+        if isDeciding {
+            hasPendingChanges = true
+        } else {
+            timer.set(driver.loop.now + min(Balancer.stepDelay, interval))
+        }
+    }
+
+    // MARK: Steps
+
+    private func beginStep() {
+        guard !isClosed else { return }
+        isDeciding = true
+        hasPendingChanges = false
+        image = driver.controller.image
+        loads.prune(to: image)
+        logEndedCopies()
+        let controller = driver.controller
+        let loads = loads
+        let limits = driver.replicaLimits
+        let loop = driver.loop
+        let now = loop.now
+        let wallClock = driver.environment.clock.wallClock
+        let balancer = Confined(self, to: loop)
+        driver.environment.pool.run {
+            let decision = controller.balance(loads, limits: limits, now: now, wallClock: wallClock)
+            loop.post { balancer.value.execute(decision) }
+        }
+    }
+
+    private func execute(_ decision: BalanceDecision) {
+        guard !isClosed else { return }
+        guard driver.controller.isCurrent(decision) else { return finishStep(hasMoved: true) }
+        let step = decision.step
+        logChanges(to: step.report)
+        status.report = step.report
+        copies = step.report.copies
+        guard !decision.records.isEmpty else { return finishStep(hasMoved: false) }
+        driver.append(decision.records) { [self] failure in
+            guard !isClosed else { return }
+            if let failure {
+                driver.logger.warning(
+                    "controller", message: "the balance cannot begin its moves; it tries again",
+                    fields: [("reason", "\(failure)")])
+            } else {
+                record(step)
+            }
+            finishStep(hasMoved: failure == nil && !(step.starts.isEmpty && step.cancellations.isEmpty))
+        }
+    }
+
+    private func finishStep(hasMoved: Bool) {
+        isDeciding = false
+        if hasMoved || hasPendingChanges { beginStepSoon() } else { timer.set(driver.loop.now + interval) }
+    }
+
+    // MARK: Log
+
+    private func record(_ step: BalanceStep) {
+        for move in step.starts.map(\.move) {
+            status.moveCounts[move.reason, default: 0] += 1
+            if move.kind == .replica { copies.append(move) }
+            let text = move.kind == .replica ? "the balance copies a replica" : "the balance moves a leader"
+            driver.logger.info(
+                "controller", message: text,
+                fields: fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
+        }
+        for move in step.cancellations.map(\.move) {
+            copies.removeAll { $0.partition == move.partition }
+            driver.logger.warning(
+                "controller", message: "the balance has cancelled a copy",
+                fields: fields(move) + [("reason", move.explanation)])
+        }
+    }
+
+    private func fields(_ move: BalanceMove) -> [(String, String)] {
+        [("partition", "\(move.partition)"), ("from", "\(move.from)"), ("to", "\(move.to)")]
+    }
+
+    private func logEndedCopies() {
+        for copy in copies where !isRunning(copy) {
+            let hasArrived = partition(of: copy)?.replicas.contains(copy.to) ?? false
+            let text = hasArrived ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
+            driver.logger.info("controller", message: text, fields: fields(copy))
+        }
+        copies = copies.filter(isRunning)
+    }
+
+    private func logChanges(to report: BalanceReport) {
+        let before = status.report
+        let logger = driver.logger
+        let known = before.brokers.filter { $0.state == "lost" }.map(\.id)
+        for broker in report.brokers
+        where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
+            logger.warning(
+                "controller",
+                message:
+                    "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
+                fields: [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
+        }
+        if let first = report.obstacles.first, before.obstacles.isEmpty {
+            logger.warning(
+                "controller",
+                message: "the balance cannot make moves that are needed; martlet cluster balance names them",
+                fields: [
+                    ("count", "\(report.obstacleCount)"), ("partition", "\(first.partition)"), ("reason", first.reason),
+                ])
+        }
+        guard report.state != before.state || report.reason != before.reason else { return }
+        let cost = [("moves", "\(report.moves.count)"), ("bytes", "\(report.bytesToCopy)")]
+        switch report.state {
+        case .paused where before.state == .paused && !before.brokers.isEmpty:
+            logger.info(
+                "controller", message: "the balance stays paused", fields: [("reason", report.reason)],
+                atMostEvery: .seconds(10))
+        case .paused: logger.info("controller", message: "the balance is paused", fields: [("reason", report.reason)])
+        case .balanced: logger.info("controller", message: "the balance has nothing to move")
+        case .suggesting:
+            logger.info(
+                "controller", message: "the balance suggests moves; martlet cluster balance prints them", fields: cost)
+        case .moving: logger.info("controller", message: "the balance carries out a plan", fields: cost)
+        case .off: break
+        }
+    }
+}

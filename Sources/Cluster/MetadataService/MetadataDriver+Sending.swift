@@ -1,0 +1,118 @@
+// Sends the quorum's requests to other nodes, and keeps the addresses that their responses name.
+
+package import Basics
+import Configuration
+package import Environment
+import KafkaConnection
+import KafkaProtocol
+import Peers
+package import Raft
+
+extension MetadataDriver {
+    /// Returns the address of the controller `id`, from the voters in the log or else from a response.
+    package func controllerAddress(_ id: NodeId) -> SocketAddress? {
+        if id == quorum.local.id, let own = senderInfo.endpoints.first {
+            return SocketAddress(host: own.host, port: own.port)
+        }
+        // After a change of address, the leader's announcement is newer than the log.
+        if id == quorum.leader, let announced, announced.leader == id { return announced.address }
+        if let endpoint = node.quorumEndpoint(among: quorum.voters[id]?.endpoints ?? []) {
+            return SocketAddress(host: endpoint.host, port: endpoint.port)
+        }
+        return discoveredAddresses[id]
+    }
+
+    /// Limits the addresses that are kept from responses.
+    private static let maxLearned = 1000
+
+    /// Records the address that a new leader announces.
+    package func recordLeaderAddress(_ leader: NodeId, at endpoints: [Voter.Endpoint]) {
+        guard let endpoint = node.quorumEndpoint(among: endpoints) else { return }
+        announced = (leader, SocketAddress(host: endpoint.host, port: endpoint.port))
+    }
+
+    /// Records whether the controller at `address` refuses every request of this node, and logs the reason once.
+    private func recordRejection(_ code: ErrorCode, by address: SocketAddress) {
+        guard let rejection = ControllerRejection(code) else {
+            if !rejections.isEmpty { rejections[address] = nil }
+            return
+        }
+        guard rejections.updateValue(rejection, forKey: address) != rejection else { return }
+        logger.error(
+            "quorum", message: rejection.advice, fields: [("address", "\(address)"), ("own", senderInfo.clusterId)])
+    }
+
+    /// The other voters that did not respond to the last request, as `2 (host:port)`.
+    var missingVoters: String {
+        quorum.voters.voters.compactMap { voter in
+            let id = voter.key.id
+            guard id != quorum.local.id, let address = controllerAddress(id), unresponsiveControllers.contains(address)
+            else {
+                return nil
+            }
+            return "\(id) (\(address))"
+        }.joined(separator: ", ")
+    }
+
+    private func address(of destination: Quorum.Destination) -> SocketAddress? {
+        switch destination {
+        case .voter(let id): return controllerAddress(id)
+        case .bootstrap(let number):
+            let servers = node.quorumBootstrapServers
+            guard number < servers.count else { return nil }
+            return SocketAddress(host: servers[number].host, port: servers[number].port)
+        }
+    }
+
+    func send(_ request: QuorumRequest, to destination: Quorum.Destination, id: UInt64) {
+        guard let address = address(of: destination) else {
+            return loop.runNext { self.execute(self.quorum.failed(id, now: self.loop.now)) }
+        }
+        switch request {
+        case .vote(let vote): send(VoteRequest(vote, sender: senderInfo), to: address, lane: .quorum, id: id)
+        case .beginEpoch(let epoch, let leader, let voter):
+            send(
+                BeginQuorumEpochRequest(epoch, leader: leader, voter: voter, sender: senderInfo), to: address,
+                lane: .quorum, id: id)
+        case .endEpoch(let epoch, let leader, let successors):
+            send(
+                EndQuorumEpochRequest(epoch, leader: leader, successors: successors, sender: senderInfo), to: address,
+                lane: .quorum, id: id)
+        case .fetch(let fetch): send(FetchRequest(fetch, sender: senderInfo), to: address, lane: .fetch, id: id)
+        case .fetchSnapshot(let fetch):
+            send(FetchSnapshotRequest(fetch, sender: senderInfo), to: address, lane: .fetch, id: id)
+        }
+    }
+
+    private func send(_ request: some QuorumRequestMessage, to address: SocketAddress, lane: NodePeers.Lane, id: UInt64)
+    {
+        let timeout = Duration.milliseconds(node.int("controller.quorum.request.timeout.ms"))
+        peers.send(request, to: address, lane: lane, timeout: timeout, requiresAllFields: request is VoteRequest) {
+            result in
+            guard !self.isClosed, self.failure == nil else { return }
+            if case .failure(.unsupported) = result {
+                return self.execute(self.quorum.unsupported(id, now: self.loop.now))
+            }
+            if case .success(let message) = result {
+                self.recordRejection(message.errorCode, by: address)
+                self.unresponsiveControllers.remove(address)
+            } else if self.unresponsiveControllers.count < MetadataDriver.maxLearned {
+                self.unresponsiveControllers.insert(address)
+            }
+            guard case .success(let message) = result, let (response, payload) = message.decoded() else {
+                return self.execute(self.quorum.failed(id, isRefused: result.isRefused, now: self.loop.now))
+            }
+            for endpoint in message.nodeEndpoints where self.discoveredAddresses.count < MetadataDriver.maxLearned {
+                self.discoveredAddresses[NodeId(endpoint.nodeId)] = endpoint.address
+            }
+            self.execute(self.quorum.receive(response, to: id, now: self.loop.now), with: payload)
+        }
+    }
+}
+
+extension Result where Failure == ChannelError {
+    /// Whether the connection was refused.
+    fileprivate var isRefused: Bool {
+        if case .failure(.unreachable(_, let error)) = self { error.kind == .refused } else { false }
+    }
+}

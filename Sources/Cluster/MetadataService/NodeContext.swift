@@ -1,0 +1,109 @@
+// The context shared by all components of a node: environment, configuration, identity, cluster state and the
+// controller client. `ReplicaService` adds the replicas, and `Server` the connections.
+
+package import Authorization
+package import Basics
+package import ClusterImage
+package import Configuration
+package import Environment
+package import KafkaProtocol
+package import Log
+package import Peers
+import Synchronization
+
+/// Thread-safe.
+package final class NodeContext: Sendable {
+    package let environment: Environment
+    package let configuration: NodeConfiguration
+    package let identity: MetaProperties
+    package let logger: Logger
+    package let audit: AuditLog
+    /// The authorizer; nil for a node without one.
+    package let access: NodeAccess?
+    /// The listeners' TLS and SASL state; nil if all are plaintext.
+    package let security: (any ListenerSecurity)?
+    private let state = Mutex(State())
+
+    /// What changes while the node runs.
+    package struct State: Sendable {
+        /// This node's replica of the metadata log; nil until it is loaded.
+        package var metadata: Confined<MetadataDriver>?
+        package var controllerClient: Confined<ControllerClient>?
+        /// Whether this node has the active controller.
+        package var isActiveController = false
+        /// The leader of the metadata quorum.
+        package var quorumLeader = NodeId.none
+        /// Level of the feature kraft.version.
+        package var kraftVersion: Int16 = 1
+        /// -1 until the broker is registered.
+        package var brokerEpoch: Int64 = -1
+        /// Before this time, no controller moves this broker's partitions to another broker without notifying it.
+        package var sessionEnd = Instant(nanoseconds: .min)
+        package var isStopping = false
+        /// Features that are unavailable because some nodes run an older release or Apache Kafka.
+        package var featureGaps = FeatureGaps()
+    }
+
+    package init(
+        environment: Environment, configuration: NodeConfiguration, identity: MetaProperties, logger: Logger,
+        audit: AuditLog, access: NodeAccess? = nil, security: (any ListenerSecurity)? = nil
+    ) {
+        self.environment = environment
+        self.configuration = configuration
+        self.identity = identity
+        self.logger = logger
+        self.audit = audit
+        self.access = access
+        self.security = security
+    }
+
+    /// The network on which `listener` listens, and by which other nodes are reached on their listener of this name.
+    package func network(of listener: String) -> any Network {
+        security?.networks[listener] ?? environment.network
+    }
+
+    /// Returns connections to the other brokers for `loop`.
+    package func makePeers(on loop: any EventLoop, clientId: String, image: @escaping () -> ClusterImage) -> BrokerPeers
+    {
+        let listener = configuration.interBrokerListener
+        return BrokerPeers(
+            of: nodeId, on: loop, listener: listener, network: network(of: listener), clientId: clientId, image: image)
+    }
+
+    package var nodeId: NodeId { identity.nodeId }
+    /// The loop that owns the metadata log, the controller and the requests to the active controller.
+    package var controllerLoop: any EventLoop { environment.loops[0] }
+    package var wallClock: Timestamp { environment.clock.wallClock }
+
+    package var brokerEpoch: Int64 { state.withLock { $0.brokerEpoch } }
+    package var sessionEnd: Instant { state.withLock { $0.sessionEnd } }
+    package var isStopping: Bool { state.withLock { $0.isStopping } }
+    /// Whether this node has the active controller.
+    package var isActiveController: Bool { state.withLock { $0.isActiveController } }
+    package var quorumLeader: NodeId { state.withLock { $0.quorumLeader } }
+    package var kraftVersion: Int16 { state.withLock { $0.kraftVersion } }
+    package var featureGaps: FeatureGaps { state.withLock { $0.featureGaps } }
+    package var metadata: Confined<MetadataDriver>? { state.withLock { $0.metadata } }
+    package var controllerClient: Confined<ControllerClient>? { state.withLock { $0.controllerClient } }
+
+    /// Returns the client error if `feature` is unavailable, otherwise nil. The error is retriable while node versions
+    /// are still unknown.
+    package func error(without feature: ClusterFeature) -> (code: ErrorCode, text: String)? {
+        guard let gap = featureGaps[feature] else { return nil }
+        return (
+            gap.isCertain ? .unsupportedVersion : .coordinatorNotAvailable,
+            "The cluster offers no \(feature.name) until \(gap.enablingCondition)."
+        )
+    }
+
+    package func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
+
+    /// Runs `action` inside the controller's loop after each `interval`, until the node stops.
+    package func every(_ interval: Duration, action: @escaping () -> Void) {
+        _ = controllerLoop.schedule(at: controllerLoop.now + interval) {
+            guard !self.isStopping else { return }
+            action()
+            self.every(interval, action: action)
+        }
+    }
+}

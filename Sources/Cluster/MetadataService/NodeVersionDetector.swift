@@ -1,0 +1,139 @@
+// Detects which software the other nodes run, and therefore which `ClusterFeature`s are not yet available.
+//
+// Current releases advertise `martlet.version` in their registration. Other nodes are probed with one connection per
+// incarnation: Apache Kafka advertises an API that older Martlet releases lack.
+//
+// Owner: the controller's loop.
+
+import Basics
+package import ClusterImage
+import Configuration
+import Controller
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Log
+import Raft
+
+package final class NodeVersionDetector {
+    private static let retryDelay: Duration = .seconds(2)
+    private static let responseTimeout: Duration = .seconds(2)
+
+    /// The software detected for a node's incarnation. Used until a newer incarnation responds.
+    private struct ProbeResult {
+        var incarnation: Uuid?
+        var software: UnversionedSoftware
+    }
+
+    private let node: NodeContext
+    private let driver: MetadataDriver
+    private var image: ClusterImage
+    private var probeResults: [NodeId: ProbeResult] = [:]
+    private var activeProbes: [NodeId: Channel] = [:]
+    private var gaps = FeatureGaps()
+    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.probeNodes() }
+
+    package init(_ node: NodeContext, driver: MetadataDriver) {
+        self.node = node
+        self.driver = driver
+        image = ClusterImage(clusterId: node.identity.clusterId)
+    }
+
+    private var voters: Set<NodeId> { Set(driver.quorum.voters.voters.map(\.key.id)) }
+
+    /// All loops have applied `image`.
+    package func apply(_ image: ClusterImage) {
+        self.image = image
+        probeNodes()
+        update()
+    }
+
+    // MARK: Probes
+
+    private func incarnation(of id: NodeId) -> Uuid? {
+        image.brokers[id]?.incarnation ?? image.controllers[id]?.incarnationId
+    }
+
+    /// Asks the nodes that have not responded yet.
+    private func probeNodes() {
+        guard !driver.isClosed, !node.isStopping else { return }
+        let unversioned = image.registeredNodes(voters: voters).filter {
+            $0 != node.nodeId && image.martletVersion(of: $0) == nil
+        }
+        probeResults = probeResults.filter { unversioned.contains($0.key) }
+        for id in unversioned where activeProbes[id] == nil {
+            if let answer = probeResults[id], answer.incarnation == incarnation(of: id), answer.software != .unreachable
+            {
+                continue
+            }
+            connect(to: id)
+        }
+    }
+
+    private func connect(to id: NodeId) {
+        let listener = node.configuration.interBrokerListener
+        let endpoint = image.brokers[id]?.endpoint(listener).map { SocketAddress(host: $0.host, port: $0.port) }
+        let probedIncarnation = incarnation(of: id)
+        guard let address = endpoint ?? driver.controllerAddress(id) else {
+            return recordFailure(id, probedIncarnation: probedIncarnation)
+        }
+        var settings = ChannelSettings()
+        settings.clientId = "node-\(node.nodeId)"
+        settings.setupTimeout = Self.responseTimeout
+        let name = endpoint == nil ? node.configuration.controllerListenerNames.first ?? "" : listener
+        let channel = Channel(address, on: driver.loop, network: node.network(of: name), settings: settings)
+        activeProbes[id] = channel
+        channel.onReady = { [weak self, weak channel] in
+            guard let self, let announced = channel?.announced else { return }
+            let isKafka = announced[.alterClientQuotas] != nil
+            self.probeResults[id] = ProbeResult(
+                incarnation: probedIncarnation, software: isKafka ? .kafka : .olderMartlet)
+            channel?.close()
+        }
+        channel.onClose = { [weak self] _ in
+            guard let self else { return }
+            self.activeProbes[id] = nil
+            if self.probeResults[id]?.incarnation == probedIncarnation {
+                self.update()
+            } else {
+                self.recordFailure(id, probedIncarnation: probedIncarnation)
+            }
+        }
+        channel.open()
+    }
+
+    /// Schedules another probe. Any result from an earlier incarnation stays in effect meanwhile.
+    private func recordFailure(_ id: NodeId, probedIncarnation: Uuid?) {
+        if probeResults[id] == nil {
+            probeResults[id] = ProbeResult(incarnation: probedIncarnation, software: .unreachable)
+        }
+        update()
+        timer.set(driver.loop.now + Self.retryDelay)
+    }
+
+    // MARK: Results
+
+    private func update() {
+        let found = FeatureGaps(image, voters: voters, local: node.nodeId, software: probeResults.mapValues(\.software))
+        guard found != gaps else { return }
+        report(found)
+        gaps = found
+        driver.controller.featureGaps = found
+        node.withState { $0.featureGaps = found }
+    }
+
+    private func report(_ found: FeatureGaps) {
+        for feature in ClusterFeature.allCases {
+            let before = gaps[feature]
+            let now = found[feature]
+            if let now, now.isCertain, now.unknown.isEmpty, now != before {
+                node.logger.warning(
+                    "metadata", message: "the cluster does not offer a feature yet",
+                    fields: [("feature", feature.name), ("until", now.enablingCondition)])
+            } else if now == nil, before?.isCertain ?? false {
+                node.logger.info(
+                    "metadata", message: "the cluster offers a feature now", fields: [("feature", feature.name)])
+            }
+        }
+    }
+}

@@ -1,0 +1,262 @@
+// Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader
+// handles them.
+
+import Authorization
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+package import KafkaProtocol
+import Peers
+import Raft
+
+extension DescribeQuorumRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        completion(
+            .success(
+                Response {
+                    $0.topics = topics.map { topic in
+                        Response.TopicData {
+                            $0.topicName = topic.topicName
+                            $0.partitions = topic.partitions.map { partition in
+                                let isKnown =
+                                    topic.topicName == MetadataStore.partition.topic && partition.partitionIndex == 0
+                                return Response.PartitionData {
+                                    $0.partitionIndex = partition.partitionIndex
+                                    if isKnown { $0.fill(driver) } else { $0.errorCode = .unknownTopicOrPartition }
+                                }
+                            }
+                        }
+                    }
+                    // The response has endpoints only if it describes the quorum.
+                    guard $0.topics.contains(where: { $0.partitions.contains { !$0.errorCode.isError } }) else {
+                        return
+                    }
+                    $0.nodes = driver.quorum.voters.voters.map { voter in
+                        Response.Node {
+                            $0.nodeId = voter.key.id.rawValue
+                            $0.listeners = voter.endpoints.map { Response.Listener($0) }
+                        }
+                    }
+                }))
+    }
+
+    /// A node that does not lead the quorum responds with an error of the partition.
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            guard code == .notController else {
+                $0.errorCode = code
+                $0.errorMessage = code.message
+                return
+            }
+            $0.topics = [
+                Response.TopicData {
+                    $0.topicName = MetadataStore.partition.topic
+                    $0.partitions = [Response.PartitionData { $0.errorCode = .notLeaderOrFollower }]
+                }
+            ]
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] {
+        [response.errorCode] + response.topics.flatMap(\.partitions).map(\.errorCode.asControllerError)
+    }
+}
+
+extension ErrorCode {
+    /// The leader of the quorum is the active controller, so requests that change voters use NOT_LEADER_OR_FOLLOWER for
+    /// NOT_CONTROLLER.
+    fileprivate var asQuorumError: ErrorCode { self == .notController ? .notLeaderOrFollower : self }
+    fileprivate var asControllerError: ErrorCode { self == .notLeaderOrFollower ? .notController : self }
+}
+
+extension DescribeQuorumResponse.PartitionData {
+    fileprivate mutating func fill(_ driver: MetadataDriver) {
+        let quorum = driver.quorum
+        let now = driver.loop.now
+        let wall = driver.environment.clock.wallClock.milliseconds
+        func time(_ instant: Instant?) -> Int64 { instant.map { wall - (now - $0).wholeMilliseconds } ?? -1 }
+        leaderId = quorum.local.id.rawValue
+        leaderEpoch = quorum.epoch.rawValue
+        highWatermark = quorum.committedInEpoch?.rawValue ?? -1
+        let own = DescribeQuorumResponse.ReplicaState {
+            $0.replicaId = quorum.local.id.rawValue
+            $0.replicaDirectoryId = quorum.local.directory
+            $0.logEndOffset = quorum.log.end.rawValue
+            $0.lastFetchTimestamp = wall
+            $0.lastCaughtUpTimestamp = wall
+        }
+        for follower in quorum.followers
+        where quorum.voters.contains(follower.key) || now - follower.lastFetch < Quorum.observerTimeout {
+            let state = DescribeQuorumResponse.ReplicaState {
+                $0.replicaId = follower.key.id.rawValue
+                $0.replicaDirectoryId = follower.directory
+                $0.logEndOffset = follower.offset.rawValue
+                $0.lastFetchTimestamp = follower.offset == .none ? -1 : time(follower.lastFetch)
+                $0.lastCaughtUpTimestamp = time(follower.caughtUpAt)
+            }
+            if quorum.voters.contains(follower.key) { currentVoters.append(state) } else { observers.append(state) }
+        }
+        if quorum.isVoter { currentVoters.append(own) } else { observers.append(own) }
+        currentVoters.sort { $0.replicaId < $1.replicaId }
+    }
+}
+
+extension VoterChangeError {
+    var code: ErrorCode {
+        switch self {
+        case .notLeader: .notController
+        case .unsupported: .unsupportedVersion
+        case .duplicateVoter: .duplicateVoter
+        case .voterNotFound: .voterNotFound
+        case .timedOut: .requestTimedOut
+        }
+    }
+}
+
+extension Voter {
+    /// Returns the address for other controllers; nil if the voter names none.
+    fileprivate func address(for driver: MetadataDriver) -> SocketAddress? {
+        let names = driver.node.controllerListenerNames
+        let endpoint = endpoints.first { names.isEmpty || names.contains($0.name) }
+        return endpoint.map { SocketAddress(host: $0.host, port: $0.port) }
+    }
+
+    /// Whether the voter has an id, a directory id and an address for other controllers.
+    fileprivate func isComplete(for driver: MetadataDriver) -> Bool {
+        key.id.rawValue >= 0 && key.directory != .zero && address(for: driver) != nil
+    }
+
+    /// Asks the new voter which levels of kraft.version it supports. A voter that cannot be reached, or that does not
+    /// support the present level, could cost the quorum its majority (KIP-853).
+    fileprivate func fetchVersions(
+        _ driver: MetadataDriver, completion: @escaping (Result<Voter, RequestError>) -> Void
+    ) {
+        guard let address = address(for: driver) else {
+            return completion(.failure(RequestError(code: .invalidRequest)))
+        }
+        let request = ApiVersionsRequest {
+            $0.clientSoftwareName = "martlet"
+            $0.clientSoftwareVersion = programVersion
+        }
+        let timeout = Duration.milliseconds(driver.node.int("controller.quorum.request.timeout.ms"))
+        driver.peers.send(request, to: address, lane: .quorum, timeout: timeout) { result in
+            guard case .success(let response) = result, !response.errorCode.isError else {
+                return completion(.failure(RequestError(code: .requestTimedOut)))
+            }
+            let known = response.supportedFeatures.first { $0.name == "kraft.version" }
+            guard let known, known.minVersion <= known.maxVersion,
+                (known.minVersion...known.maxVersion).contains(driver.kraftVersion)
+            else { return completion(.failure(RequestError(code: .invalidRequest))) }
+            var voter = self
+            voter.versions = known.minVersion...known.maxVersion
+            completion(.success(voter))
+        }
+    }
+}
+
+private struct RequestError: Error {
+    var code: ErrorCode
+}
+
+extension AddRaftVoterResponse: ResultWithErrorMessage {}
+extension RemoveRaftVoterResponse: ResultWithErrorMessage {}
+
+extension AddRaftVoterRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
+            return completion(.success(errorResponse(.inconsistentClusterId)))
+        }
+        let voter = Voter(
+            key: ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId),
+            endpoints: listeners.map { Voter.Endpoint($0) })
+        guard voter.isComplete(for: driver) else { return completion(.success(errorResponse(.invalidRequest))) }
+        if let error = driver.quorum.voterChangeError(for: .add(voter), now: driver.loop.now) {
+            return completion(.success(errorResponse(error.code)))
+        }
+        guard driver.publishedImage.martletVersion(of: voter.key.id) != nil || !driver.publishedImage.hasAmqpDefinitions
+        else {
+            var response = errorResponse(.invalidRequest)
+            response.errorMessage =
+                "Node \(voterId) has not registered as this release of Martlet, and could drop the definitions of AMQP from its snapshots."
+                + " Upgrade it; or save them with martlet amqp export, and delete them."
+            return completion(.success(response))
+        }
+        let deadline = driver.loop.now + .milliseconds(max(0, timeoutMs))
+        voter.fetchVersions(driver) { result in
+            switch result {
+            case .failure(let reason): completion(.success(self.errorResponse(reason.code)))
+            case .success(let voter):
+                driver.changeVoters(.add(voter), deadline: deadline, finishesWhenWritten: !self.ackWhenCommitted) {
+                    error in
+                    completion(
+                        .success(error.map { self.errorResponse($0.code) } ?? Response { $0.errorMessage = nil }))
+                }
+            }
+        }
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
+}
+
+extension RemoveRaftVoterRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
+            return completion(.success(errorResponse(.inconsistentClusterId)))
+        }
+        let key = ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId)
+        guard voterId >= 0, voterDirectoryId != .zero else {
+            return completion(.success(errorResponse(.invalidRequest)))
+        }
+        driver.changeVoters(.remove(key), deadline: driver.loop.now + .seconds(30)) { error in
+            completion(.success(error.map { self.errorResponse($0.code) } ?? Response { $0.errorMessage = nil }))
+        }
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.asQuorumError) }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
+}
+
+extension UpdateRaftVoterRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        func end(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
+        guard clusterId == nil || clusterId == driver.senderInfo.clusterId else { return end(.inconsistentClusterId) }
+        guard currentLeaderEpoch == driver.epoch.rawValue else { return end(.notController) }
+        let low = kRaftVersionFeature.minSupportedVersion
+        let high = kRaftVersionFeature.maxSupportedVersion
+        let voter = Voter(
+            key: ReplicaKey(id: NodeId(voterId), directory: voterDirectoryId),
+            endpoints: listeners.map { Voter.Endpoint($0) },
+            versions: low...max(low, high))
+        guard low >= 0, high >= low, voter.isComplete(for: driver) else { return end(.invalidRequest) }
+        if driver.quorum.voters.isDynamic, !(low...high).contains(driver.kraftVersion) { return end(.invalidRequest) }
+        // The commit may need the voter's next fetch, which waits behind this request on its connection.
+        driver.changeVoters(.update(voter), deadline: driver.loop.now + .seconds(30), finishesWhenWritten: true) {
+            error in
+            end(error?.code ?? .none)
+        }
+    }
+
+    /// Adds the present leader to the response. An epoch that differs from the leader's has an error of its own.
+    package func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response {
+        guard let driver else { return errorResponse(code) }
+        let epoch = driver.epoch.rawValue
+        let isEpochMismatch = code == .notController && currentLeaderEpoch != epoch
+        var response = errorResponse(
+            isEpochMismatch ? (currentLeaderEpoch < epoch ? .fencedLeaderEpoch : .unknownLeaderEpoch) : code)
+        response.currentLeader.leaderEpoch = epoch
+        if let leader = driver.quorum.leader {
+            response.currentLeader.leaderId = leader.rawValue
+            let address = driver.controllerAddress(leader)
+            response.currentLeader.host = address?.host ?? ""
+            response.currentLeader.port = Int32(clamping: address?.port ?? 0)
+        }
+        return response
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response { Response { $0.errorCode = code.asQuorumError } }
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.asControllerError] }
+}

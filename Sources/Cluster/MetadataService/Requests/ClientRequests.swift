@@ -1,0 +1,109 @@
+// Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590,
+// `Envelope`). The response leaves when all loops of the controller's node have applied the change.
+
+import Authorization
+import Basics
+import Controller
+import Environment
+package import KafkaProtocol
+
+extension MetadataDriver {
+    /// Runs `decide` on the controller. `completion` runs when the records are committed and visible on this node.
+    func askController<Reply>(
+        _ decide: (inout Controller) -> Decision<Reply>, completion: @escaping (Result<Reply, MetadataFailure>) -> Void
+    ) {
+        submit(decide) { result in
+            guard case .success = result else { return completion(result) }
+            self.whenVisible { completion(result) }
+        }
+    }
+}
+
+// MARK: Topics
+
+extension CreateTopicsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(
+            by: requester, refusingFrom: 6, decide: { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
+            completion: completion)
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            $0.topics = topics.map { .init(refusing: $0, code, isExplained: true) }
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.topics.map(\.errorCode) }
+}
+
+extension DeleteTopicsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(
+            by: requester, refusingFrom: 5, decide: { $0.deleteTopics(self, quota: $1) }, completion: completion)
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
+}
+
+extension CreatePartitionsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(
+            by: requester, refusingFrom: 3,
+            decide: { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
+            completion: completion)
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            $0.results = topics.map { .init(refusing: $0, code, isExplained: true) }
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.results.map(\.errorCode) }
+}
+
+// MARK: Partitions
+
+extension ElectLeadersRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.electLeaders(self) }, completion: completion)
+    }
+
+    /// Each partition also has the error, since version 0 has no field for the whole request.
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            $0.errorCode = code
+            $0.replicaElectionResults = (topicPartitions ?? []).map { .init(refusing: $0, code, isExplained: true) }
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] {
+        [response.errorCode] + response.replicaElectionResults.flatMap(\.partitionResult).map(\.errorCode)
+    }
+}
+
+extension AlterPartitionReassignmentsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.alterReassignments(self, limits: driver.replicaLimits) }, completion: completion)
+    }
+
+    /// Each partition also has the error.
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            $0.errorCode = code
+            $0.errorMessage = code.message
+            $0.responses = topics.map { .init(refusing: $0, code, isExplained: true) }
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode] }
+}
+
+extension ListPartitionReassignmentsResponse: ResponseWithErrorCode {}
+
+extension ListPartitionReassignmentsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ Decision(reply: $0.listReassignments(self)) }, completion: completion)
+    }
+}

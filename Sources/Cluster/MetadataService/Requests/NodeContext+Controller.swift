@@ -1,0 +1,28 @@
+// Sends requests from any loop of a node to the active controller, on this node or another.
+
+package import Basics
+package import Environment
+package import KafkaProtocol
+
+extension NodeContext {
+    /// Sends `request` to the active controller. `completion` runs inside `loop`, which must be the caller's.
+    package func sendToController<Request: ControllerRequest>(
+        _ request: Request, of client: RequestingClient? = nil, timeout: Duration, on loop: any EventLoop,
+        completion: @escaping (Result<Request.Response, ControllerClientError>) -> Void
+    ) {
+        let completion = Confined(completion, to: loop)
+        controllerLoop.post {
+            guard let sender = self.controllerClient?.value else {
+                return loop.post { completion.value(.failure(.stopped)) }
+            }
+            sender.send(request, of: client, deadline: self.controllerLoop.now + timeout) { result in
+                loop.post { completion.value(result) }
+            }
+        }
+    }
+
+    /// A connection has ended that brought heartbeats of `broker`.
+    package func heartbeatConnectionEnded(_ broker: NodeId) {
+        controllerLoop.post { self.metadata?.value.heartbeatConnectionEnded(broker) }
+    }
+}

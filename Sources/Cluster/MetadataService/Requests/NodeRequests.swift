@@ -1,0 +1,186 @@
+// Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and
+// in-sync replicas of partitions. `Controller` makes the decisions.
+
+import Authorization
+import Basics
+import ClusterImage
+import Controller
+import Environment
+package import KafkaProtocol
+import Raft
+
+extension BrokerRegistrationResponse: ResponseWithErrorCode {}
+extension BrokerHeartbeatResponse: ResponseWithErrorCode {}
+extension ControllerRegistrationResponse: ResponseWithErrorCode {}
+extension UnregisterBrokerResponse: ResponseWithErrorCode {}
+extension UnregisterControllerResponse: ResponseWithErrorCode {}
+extension UpdateFeaturesResponse: ResponseWithErrorCode {}
+extension AllocateProducerIdsResponse: ResponseWithErrorCode {}
+extension AssignReplicasToDirsResponse: ResponseWithErrorCode {}
+extension AlterPartitionResponse: ResponseWithErrorCode {}
+
+extension BrokerRegistrationRequest: ControllerRequest {
+    /// Registers a broker. Its broker epoch is the offset of the registration record (KIP-631).
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        let id = NodeId(brokerId)
+        guard clusterId == driver.controller.image.clusterId else {
+            return completion(.success(errorResponse(.inconsistentClusterId)))
+        }
+        if let known = driver.controller.image.brokers[id], known.incarnation != incarnationId,
+            known.incarnation == driver.incarnation || driver.sessions.isAlive(id, now: driver.loop.now)
+        {
+            return completion(.success(errorResponse(.duplicateBrokerRegistration)))
+        }
+        let epoch = driver.nextOffset
+        let description = BrokerDescription(
+            id: id, incarnation: incarnationId,
+            endpoints: listeners.map { RegisterBrokerRecord.BrokerEndpoint($0) }, rack: rack, directories: logDirs,
+            features: features.map { RegisterBrokerRecord.BrokerFeature($0) })
+        if let code = driver.controller.registrationError(for: description) {
+            return completion(.success(errorResponse(code)))
+        }
+        driver.sessions.forget(id)
+        // The broker has all its records if the same process registers again, or if the previous one recorded a clean
+        // shutdown.
+        let known = driver.controller.image.brokers[id]
+        let hasAllRecords = known.map { $0.incarnation == incarnationId || $0.epoch == previousBrokerEpoch } ?? true
+        let records = driver.controller.register(description, epoch: epoch, hadCleanShutdown: hasAllRecords)
+        driver.append(records) { failure in
+            completion(
+                failure.map { .failure($0) } ?? .success(Response { $0.brokerEpoch = epoch.rawValue }))
+        }
+    }
+}
+
+extension BrokerHeartbeatRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        let id = NodeId(brokerId)
+        let otherBrokers = wantShutDown ? driver.controller.activeBrokers(except: id) : []
+        let now = driver.loop.now
+        let mayShutDown = driver.sessions.haveAppliedShutdown(
+            of: id, others: otherBrokers, locallyApplied: driver.visibleEnd + -1, now: now)
+        var decision = driver.controller.processHeartbeat(self, mayShutDown: mayShutDown)
+        if !decision.reply.errorCode.isError {
+            driver.sessions.recordHeartbeat(
+                id, isStopping: wantShutDown, appliedOffset: Offset(currentMetadataOffset),
+                replicaLimit: replicaLimit < 0 ? nil : Int(replicaLimit), now: now)
+            if wantShutDown, !decision.reply.shouldShutDown, !decision.records.isEmpty {
+                driver.sessions.recordControlledShutdown(
+                    id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
+            }
+            if isSessionExpired, decision.records.isEmpty {
+                decision.records = [VersionedRecord(.noOp(NoOpRecord()), version: 0)]
+            }
+            if let load { driver.recordLoad(load, of: id) }
+            if driver.sessionTimer == nil { driver.scheduleSessionExpiry() }
+        }
+        func respond(_ result: Result<Response, MetadataFailure>) {
+            completion(
+                result.map { response in
+                    var response = response
+                    response.controllerTime = driver.controllerTime
+                    response.metadataEnd = driver.publishedImage.endOffset.rawValue
+                    return response
+                })
+        }
+        // Most heartbeats change nothing, and rely on no record that could be lost.
+        if decision.records.isEmpty, driver.pendingCommits.isEmpty { return respond(.success(decision.reply)) }
+        driver.submit({ _ in decision }) { result in
+            // If this node stops, its logs must not close before all loops have applied the change.
+            if self.wantShutDown { driver.whenVisible { respond(result) } } else { respond(result) }
+        }
+    }
+}
+
+extension ControllerRegistrationRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        let records = driver.controller.registerController(
+            id: NodeId(controllerId), incarnation: incarnationId,
+            endpoints: listeners.map { RegisterControllerRecord.ControllerEndpoint($0) },
+            features: features.map { RegisterControllerRecord.ControllerFeature($0) })
+        driver.append(records) { failure in
+            completion(failure.map { .failure($0) } ?? .success(Response()))
+        }
+    }
+}
+
+extension UnregisterBrokerRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.submit({ $0.unregister(NodeId(self.brokerId)) }) { result in
+            if case .success(let response) = result, !response.errorCode.isError {
+                driver.sessions.forget(NodeId(self.brokerId))
+            }
+            completion(result)
+        }
+    }
+}
+
+extension UnregisterControllerRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        guard !driver.quorum.voters.voters.contains(where: { $0.key.id == NodeId(controllerId) }) else {
+            var response = errorResponse(.invalidRequest)
+            response.errorMessage = "Cannot unregister controller \(controllerId) because it is part of the voter set."
+            return completion(.success(response))
+        }
+        driver.submit({ $0.unregisterController(NodeId(self.controllerId)) }, completion: completion)
+    }
+}
+
+extension UpdateFeaturesRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        let voters = driver.quorum.voters.voters.map(\.key.id)
+        let decision = driver.controller.updateFeatures(self, kraftVersion: driver.kraftVersion, voters: voters)
+        let isUpgrade = featureUpdates.contains {
+            $0.feature == "kraft.version" && $0.maxVersionLevel != driver.kraftVersion
+        }
+        guard isUpgrade, !decision.reply.errorCode.isError, !validateOnly else {
+            return driver.submit({ _ in decision }, completion: completion)
+        }
+        // The level of kraft.version is not in a metadata record: the leader writes the voters to the log instead
+        // (KIP-853).
+        driver.changeVoters(.recordInLog, deadline: driver.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) {
+            error in
+            guard error == nil else {
+                var response = self.errorResponse(.invalidUpdateVersion)
+                response.errorMessage =
+                    "The log cannot name the voters yet: all of them must have fetched from the leader first."
+                return completion(error == .notLeader ? .failure(.notController) : .success(response))
+            }
+            driver.submit(
+                { $0.updateFeatures(self, kraftVersion: driver.kraftVersion, voters: voters) }, completion: completion)
+        }
+    }
+}
+
+extension AllocateProducerIdsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        guard let broker = driver.controller.image.brokers[NodeId(brokerId)], broker.epoch == brokerEpoch else {
+            return completion(.success(errorResponse(.staleBrokerEpoch)))
+        }
+        guard driver.controller.hasProducerIds else {
+            driver.logger.error("controller", message: "all producer ids are used up: idempotent producers get no id")
+            return completion(.success(errorResponse(.unknownServerError)))
+        }
+        driver.submit({ $0.allocateProducerIds(for: NodeId(self.brokerId), epoch: self.brokerEpoch) }) { result in
+            completion(
+                result.map { first in
+                    Response {
+                        $0.producerIdStart = first
+                        $0.producerIdLen = Int32(clamping: Controller.producerIdBlockSize)
+                    }
+                })
+        }
+    }
+}
+
+extension AssignReplicasToDirsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.submit({ $0.assignReplicas(self) }, completion: completion)
+    }
+}
+
+extension AlterPartitionRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.submit({ $0.alterPartition(self) }, completion: completion)
+    }
+}

@@ -1,0 +1,46 @@
+// AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in
+// with them.
+
+import Authorization
+import Bytes
+import Controller
+package import KafkaProtocol
+import Security
+
+extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ResultWithErrorMessage {}
+
+extension AlterUserScramCredentialsRequest: ControllerRequest {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        do throws(SecurityError) {
+            var keys: [ScramKeys] = []
+            for upsertion in upsertions {
+                let credential = try ScramCredential(
+                    ScramMechanism(rawValue: upsertion.mechanism) ?? .sha256,
+                    saltedPassword: upsertion.saltedPassword.array,
+                    salt: upsertion.salt.array, iterations: Int(upsertion.iterations))
+                keys.append(
+                    ScramKeys(storedKey: ByteSlice(credential.storedKey), serverKey: ByteSlice(credential.serverKey)))
+            }
+            let made = keys
+            driver.askController({ $0.alterUsers(self, keys: made) }, completion: completion)
+        } catch {
+            var response = errorResponse(.unsupportedSaslMechanism)
+            for index in response.results.indices { response.results[index].errorMessage = "\(error)" }
+            completion(.success(response))
+        }
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        let names = Set(deletions.map(\.name) + upsertions.map(\.name)).sorted()
+        return Response {
+            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(refused: code) { $0.user = name }
+            }
+        }
+    }
+
+    package func unsupportedResponse(_ reason: String) -> Response {
+        Response { $0.results = errorResponse(.unsupportedVersion).results.explained(by: reason) }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.results.map(\.errorCode) }
+}

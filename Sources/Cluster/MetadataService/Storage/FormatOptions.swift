@@ -1,0 +1,183 @@
+// Options for formatting a node's storage: the first voters, and the levels of the cluster's features (KIP-853,
+// KIP-1022).
+//
+// A node that belongs to a quorum of several must be formatted by a command, so that no two nodes begin two clusters. A
+// lone node formats itself, and so does one whose configuration names the voters and the cluster id.
+
+package import Basics
+package import ClusterImage
+package import Configuration
+import Controller
+package import KafkaProtocol
+package import Raft
+
+package struct FormatOptions: Sendable {
+    package enum Voters: Hashable, Sendable {
+        /// Only this node.
+        case standalone
+        /// These controllers, each as `ID@HOST:PORT:DIRECTORY`.
+        case controllers([String])
+        /// None: the configuration names the voters, or the node joins an existing quorum.
+        case none
+    }
+
+    var voters: Voters
+    /// Feature levels that differ from the defaults of this release.
+    package var levels: [String: Int16]
+    /// The first users.
+    package var users: [UserScramCredentialRecord] = []
+
+    package init(voters: Voters, levels: [String: Int16] = [:]) {
+        self.voters = voters
+        self.levels = levels
+    }
+
+    /// Returns the options for a node that starts with empty log directories; throws if a command must format them.
+    package static func automatic(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
+        guard !node.hasQuorumPeers || node["cluster.id"] != nil else {
+            throw .refused(
+                "the log directories are not formatted, and the cluster has other nodes: format all nodes with the same cluster id"
+                    + " (martlet storage format)")
+        }
+        return try fromConfiguration(node)
+    }
+
+    /// Returns the options that follow from the configuration; throws if it does not determine the first voters.
+    package static func fromConfiguration(_ node: NodeConfiguration) throws(StartFailure) -> FormatOptions {
+        if !node.isController || !node.configuredVoters.isEmpty { return FormatOptions(voters: .none) }
+        guard !node.hasQuorumPeers else {
+            throw .refused(
+                "the configuration does not name the first voters: give martlet storage format one of --standalone,"
+                    + " --initial-controllers and --no-initial-controllers")
+        }
+        return FormatOptions(voters: .standalone)
+    }
+
+    /// Sets the requested level of kraft.version. At level 0 the configuration names the voters; at level 1 an option
+    /// must. `isDynamic` says whether such an option was given.
+    package mutating func setKraftVersion(_ level: Int16, isDynamic: Bool, node: NodeConfiguration) throws(StartFailure)
+    {
+        let options = "--standalone, --initial-controllers or --no-initial-controllers"
+        switch level {
+        case 0:
+            guard !isDynamic else {
+                throw .refused("kraft.version=0 does not allow \(options): the configuration names the voters")
+            }
+            guard !node.configuredVoters.isEmpty || !node.isController else {
+                throw .refused("kraft.version=0 needs controller.quorum.voters to name the voters")
+            }
+            voters = .none
+        case 1:
+            guard isDynamic || voters != .none else { throw .refused("kraft.version=1 needs \(options)") }
+        default: throw .refused("kraft.version has the levels 0 to 1, not \(level)")
+        }
+    }
+
+    /// Returns the level of metadata.version for a release such as `4.1` or `4.1-IV0`.
+    package static func metadataLevel(release: String) -> Int16? {
+        let first: [(release: String, level: Int16, count: Int16)] = [
+            ("3.3", 7, 1), ("3.4", 8, 1), ("3.5", 9, 3), ("3.6", 12, 3), ("3.7", 15, 5), ("3.8", 20, 1), ("3.9", 21, 1),
+            ("4.0", 22, 4), ("4.1", 26, 2), ("4.2", 28, 2), ("4.3", 30, 1), ("4.4", 31, 3),
+        ]
+        let parts = release.split(separator: "-", maxSplits: 1)
+        guard let name = parts.first, let known = first.first(where: { $0.release == name }) else { return nil }
+        guard parts.count == 2 else { return known.level + known.count - 1 }
+        // Of the steps of 3.3, only the last one is supported.
+        let shift: Int16 = name == "3.3" ? 3 : 0
+        guard parts[1].hasPrefix("IV"), let step = Int16(parts[1].dropFirst(2)),
+            (shift..<shift + known.count).contains(step)
+        else { return nil }
+        return known.level + step - shift
+    }
+
+    /// Returns the directory id that the voters name for `node`; nil if they name none.
+    package func directory(of node: NodeId) throws(StartFailure) -> Uuid? {
+        guard case .controllers(let texts) = voters else { return nil }
+        let parsed = try FormatOptions.parse(texts)
+        guard let own = parsed.first(where: { $0.key.id == node }) else {
+            throw .refused("the initial controllers do not name this node, whose node.id is \(node)")
+        }
+        return own.key.directory
+    }
+
+    /// Returns the voters for the first checkpoint; nil if it names none.
+    package func record(own: Voter, node: NodeConfiguration) throws(StartFailure) -> VotersRecord? {
+        switch voters {
+        case .none: return nil
+        case .standalone: return VoterSet([own]).record
+        case .controllers(let texts):
+            let name = node.controllerListenerNames.first ?? "CONTROLLER"
+            return VoterSet(
+                try FormatOptions.parse(texts).map { voter in
+                    var voter = voter
+                    voter.endpoints[0].name = name
+                    return voter
+                }
+            ).record
+        }
+    }
+
+    private static func parse(_ texts: [String]) throws(StartFailure) -> [Voter] {
+        var voters: [Voter] = []
+        for text in texts {
+            let at = text.split(separator: "@", maxSplits: 1)
+            let parts = at.count == 2 ? at[1].split(separator: ":") : []
+            guard let id = at.first.flatMap({ Int32($0) }), id >= 0, parts.count >= 3,
+                let directory = Uuid(String(parts[parts.count - 1])), let port = UInt16(parts[parts.count - 2])
+            else { throw .refused("'\(text)' is not ID@HOST:PORT:DIRECTORY") }
+            var host = parts.dropLast(2).joined(separator: ":")
+            if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
+            let key = ReplicaKey(id: NodeId(id), directory: directory)
+            guard !voters.contains(where: { $0.key.id == key.id }) else {
+                throw .refused("the initial controllers name controller \(id) twice")
+            }
+            voters.append(Voter(key: key, endpoints: [Voter.Endpoint(name: "", host: host, port: port)]))
+        }
+        return voters
+    }
+
+    private static let metadataVersion = "metadata.version"
+    private static let firstLevelWithUsers: Int16 = 11
+    private static let firstLevelWithEligibleLeaders: Int16 = 23
+
+    /// Returns a feature's default level for a metadata.version, matching Kafka so that nodes of that release can join.
+    /// Nil for independent features.
+    private static func level(of feature: String, withMetadata level: Int16) -> Int16? {
+        // The levels of metadata.version with which the levels 1, 2 and so on begin.
+        let first: [String: [Int16]] = [
+            "eligible.leader.replicas.version": [26], "group.version": [22], "share.version": [28, 31],
+            "streams.version": [29],
+            "transaction.version": [24, 24],
+        ]
+        return first[feature].map { Int16(clamping: $0.count { $0 <= level }) }
+    }
+
+    /// Returns the first records of a new cluster.
+    package func records() throws(StartFailure) -> [VersionedRecord] {
+        for (name, level) in levels.sorted(by: { $0.key < $1.key }) {
+            guard let known = SupportedFeatures.all.first(where: { $0.name == name }) else {
+                throw .refused("this release has no feature \(name)")
+            }
+            guard known.range.contains(level) else {
+                throw .refused(
+                    "\(name) has the levels \(known.range.lowerBound) to \(known.range.upperBound), not \(level)")
+            }
+        }
+        let metadataLevel = levels[FormatOptions.metadataVersion] ?? .max
+        guard users.isEmpty || metadataLevel >= FormatOptions.firstLevelWithUsers else {
+            throw .refused("users need metadata.version=\(FormatOptions.firstLevelWithUsers) (3.5) at least")
+        }
+        let replicas = "eligible.leader.replicas.version"
+        guard levels[replicas] ?? 0 == 0 || metadataLevel >= FormatOptions.firstLevelWithEligibleLeaders else {
+            throw .refused(
+                "\(replicas)=1 needs metadata.version=\(FormatOptions.firstLevelWithEligibleLeaders) (4.0) at least")
+        }
+        let features: [VersionedRecord] = SupportedFeatures.bootstrapRecords.compactMap { entry in
+            guard case .featureLevel(var record) = entry.record else { return entry }
+            let defaultLevel = FormatOptions.level(of: record.name, withMetadata: metadataLevel) ?? record.featureLevel
+            record.featureLevel = levels[record.name] ?? min(defaultLevel, record.featureLevel)
+            return record.featureLevel > 0 ? VersionedRecord(.featureLevel(record), version: entry.version) : nil
+        }
+        return features + users.map { VersionedRecord(.userScramCredential($0), version: 0) }
+    }
+}

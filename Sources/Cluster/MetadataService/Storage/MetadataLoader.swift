@@ -1,0 +1,197 @@
+// Loads the metadata at the start of a node: the newest snapshot, and the records of the log after it.
+
+import Basics
+import Bytes
+import ClusterImage
+package import Configuration
+package import Controller
+package import Environment
+import KafkaProtocol
+package import Log
+import Raft
+import Records
+
+/// The metadata log and the state rebuilt from it.
+package struct LoadedMetadata: Sendable {
+    var store: MetadataStore
+    /// Loads the image again after a truncation.
+    var loader: MetadataLoader
+    package var log: PartitionLog
+    package var controller: Controller
+    var quorum: Quorum
+    /// The feature levels from formatting, for the first leader.
+    var bootstrap: [VersionedRecord] = []
+    /// Bytes of the log after the newest snapshot.
+    var bytesAfterSnapshot = 0
+}
+
+/// The metadata after a truncation, or after a snapshot has replaced the log.
+struct ReloadedMetadata: Sendable {
+    var image: ClusterImage
+    /// The voters in the snapshot.
+    var snapshotVoters: VoterSet
+}
+
+package struct MetadataLoader: Sendable {
+    private let directory: LogDirectory
+    private let identity: MetaProperties
+    private let node: NodeConfiguration
+    private let store: MetadataStore
+    private let logger: Logger
+    private var replay: MetadataReplay
+    private var replayedBytes = 0
+
+    package init(directory: LogDirectory, identity: MetaProperties, node: NodeConfiguration, logger: Logger) {
+        self.directory = directory
+        self.identity = identity
+        self.node = node
+        self.logger = logger
+        store = MetadataStore(logDirectory: directory.path, fileSystem: directory.fileSystem)
+        replay = MetadataReplay(
+            ClusterImage(clusterId: identity.clusterId), voters: VoterHistory(node.staticVoters),
+            directory: store.directory)
+    }
+
+    package mutating func load(seed: UInt64) throws(StorageError) -> LoadedMetadata {
+        try directory.fileSystem.storage.createDirectory(store.directory)
+        let state = try store.readState()
+        let start = try LogVerification.segments(in: store.directory, fileSystem: directory.fileSystem).first
+        let snapshot = try newestSnapshot(reaching: start ?? .zero)
+        var bootstrap = try replaySnapshot(snapshot)
+        let end = snapshot?.file.end ?? .zero
+        let log = try openLog(start: start, snapshot: end, maxEpoch: state.epoch)
+        // The log must begin again at the snapshot in two cases: the process ended after it had received the snapshot
+        // and before it had replaced the log, or the log has lost records that others had committed.
+        let last = (log.epochs.entries.last?.epoch ?? LeaderEpoch(0), log.endOffset)
+        if let file = snapshot?.file, (file.epoch, end) > last || end > log.endOffset {
+            try log.truncateFully(startingAt: end)
+        }
+        try replayLog(log, from: end)
+        if bootstrap.isEmpty, replay.image.level(of: "metadata.version") == 0 { bootstrap = try legacyBootstrap() }
+        let id = snapshot.flatMap {
+            $0.file.end == .zero ? nil : OffsetAndEpoch(end: $0.file.end, epoch: $0.file.epoch)
+        }
+        // After a crash the records may be in the page cache only.
+        if !directory.isClean { try log.syncRecordsAtLeast() }
+        let quorum = Quorum(
+            local: ReplicaKey(id: identity.nodeId, directory: identity.directoryId), voters: replay.voters,
+            state: state,
+            log: LogOutline(
+                start: log.startOffset, end: log.endOffset, epochs: log.epochs.entries.map { ($0.epoch, $0.start) },
+                snapshot: id), settings: QuorumSettings(node), seed: seed)
+        return LoadedMetadata(
+            store: store, loader: MetadataLoader(directory: directory, identity: identity, node: node, logger: logger),
+            log: log,
+            controller: Controller(image: replay.image, node: node, seed: seed), quorum: quorum, bootstrap: bootstrap,
+            bytesAfterSnapshot: replayedBytes)
+    }
+
+    /// Loads the metadata up to the present end of the log.
+    func reload(_ log: PartitionLog) throws(StorageError) -> ReloadedMetadata {
+        var fresh = self
+        let snapshot = try fresh.newestSnapshot(reaching: log.startOffset)
+        _ = try fresh.replaySnapshot(snapshot)
+        try fresh.replayLog(log, from: snapshot?.file.end ?? .zero)
+        return ReloadedMetadata(
+            image: fresh.replay.image, snapshotVoters: fresh.replay.voters.voters(below: .zero))
+    }
+
+    /// Returns the records in the bootstrap file of Kafka's earlier releases. Without that file a cluster begins at the
+    /// metadata.version of this release, as in Kafka.
+    private mutating func legacyBootstrap() throws(StorageError) -> [VersionedRecord] {
+        let formatted = try replay.applySnapshot(store.legacyBootstrap(in: directory.path), endingAt: .zero)
+        guard formatted.isEmpty else { return formatted }
+        return SupportedFeatures.bootstrapRecords.filter { entry in
+            if case .featureLevel(let record) = entry.record { record.name == "metadata.version" } else { false }
+        }
+    }
+
+    /// Applies the snapshot. Returns the records if it is the checkpoint from formatting.
+    private mutating func replaySnapshot(
+        _ snapshot: (file: MetadataStore.SnapshotFile, batches: [RecordBatch])?
+    ) throws(StorageError) -> [VersionedRecord] {
+        guard let snapshot else { return [] }
+        return try replay.applySnapshot(snapshot.batches, endingAt: snapshot.file.end)
+    }
+
+    /// Returns the newest complete snapshot that the log continues. An incomplete one is skipped for an older one,
+    /// since the log has the records between them.
+    private func newestSnapshot(
+        reaching start: Offset
+    ) throws(StorageError) -> (file: MetadataStore.SnapshotFile, batches: [RecordBatch])? {
+        try store.removeSnapshots(below: start)
+        try store.removePartialSnapshots()
+        var failure: StorageError?
+        for file in try store.snapshots().reversed() {
+            do throws(StorageError) {
+                return (file, try store.batches(of: file))
+            } catch {
+                logger.error(
+                    "metadata", message: "skipped a damaged metadata snapshot; an older one and the log replace it",
+                    fields: [("reason", "\(error)")]
+                )
+                failure = failure ?? error
+            }
+        }
+        if let failure { throw failure }
+        guard start == .zero else {
+            throw .malformed(
+                path: store.directory,
+                reason: "the log begins at offset \(start), and no snapshot has the metadata below it")
+        }
+        return nil
+    }
+
+    /// Verifies and opens the log. Everything below `snapshot` was committed, and so it was durable on this node if
+    /// there is no other voter.
+    private func openLog(
+        start: Offset?, snapshot: Offset, maxEpoch: LeaderEpoch
+    ) throws(StorageError) -> PartitionLog {
+        let checkpointed = try directory.readRecoveryPoint(of: MetadataStore.partition) ?? .zero
+        let recoveryPoint = replay.voters.latest.voters.count > 1 ? checkpointed : max(checkpointed, snapshot)
+        if start == nil, checkpointed > snapshot {
+            throw .malformed(
+                path: store.directory,
+                reason: "the log is missing, although it was durable below offset \(checkpointed)")
+        }
+        let verification = try LogVerification(
+            directory: store.directory, fileSystem: directory.fileSystem, recoveryPoint: recoveryPoint,
+            isClean: directory.isClean, maxEpoch: maxEpoch)
+        if let cut = try verification.run() {
+            logger.warning(
+                "metadata", message: "truncated the metadata log: its end was not durable before the last stop",
+                fields: [
+                    ("file", cut.path), ("position", "\(cut.position)"), ("bytes", "\(cut.byteCount)"),
+                    ("offset", "\(cut.offset)"), ("reason", "\(cut.cause)"),
+                ])
+        }
+        var settings = LogConfiguration()
+        settings.segmentBytes =
+            node["internal.metadata.log.segment.bytes"].flatMap(parseInteger)
+            ?? node.int("metadata.log.segment.bytes")
+        settings.segmentAge = .milliseconds(node.int("metadata.log.segment.ms"))
+        var loader = LogLoader(
+            partition: MetadataStore.partition, directory: store.directory, fileSystem: directory.fileSystem,
+            configuration: settings, isClean: directory.isClean, recoveryPoint: recoveryPoint)
+        return try loader.load(startOffset: start == nil ? snapshot : .zero)
+    }
+
+    private mutating func replayLog(_ log: PartitionLog, from start: Offset) throws(StorageError) {
+        let view = log.view
+        for (index, segment) in view.segments.enumerated() {
+            let end = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
+            guard end > start else { continue }
+            let file = try segment.file()
+            let size = try file.storage.size()
+            var scanner = SegmentScanner(file, offset: segment.base, fileSize: size)
+            while let batch = try scanner.next() {
+                guard batch.header.lastOffset >= start else { continue }
+                replayedBytes += batch.bytes.count
+                try replay.apply(batch)
+            }
+            if let cause = scanner.cause {
+                throw .corrupt(path: file.path, position: scanner.position, reason: cause.description)
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+// The metadata log on disk: the directory `__cluster_metadata-0` with its segments, `quorum-state` and snapshots, and
+// the formatting of an empty one.
+//
+//     quorum-state                                        JSON: leader, epoch and vote, which must survive a restart
+//     00000000000000000000-0000000000.checkpoint          written by formatting: kraft.version, voters, feature levels
+//     <end offset, 20 digits>-<epoch, 10 digits>.checkpoint   a snapshot of everything below the end offset
+//     ../bootstrap.checkpoint                             written by Kafka's earlier releases: the feature levels
+
+package import Basics
+import Bytes
+package import ClusterImage
+import Configuration
+import Controller
+package import Environment
+package import KafkaProtocol
+package import Log
+import Raft
+
+/// The files of the metadata log. The starting thread uses them first, then the controller's loop and the pool.
+package struct MetadataStore: Sendable {
+    package static let partition = TopicPartition(TopicName.metadata, 0)
+    static let stateName = "quorum-state"
+
+    let directory: String
+    let fileSystem: any FileSystem
+
+    package init(logDirectory: String, fileSystem: any FileSystem) {
+        directory = logDirectory + "/" + MetadataStore.partition.description
+        self.fileSystem = fileSystem
+    }
+
+    // MARK: Quorum state
+
+    func readState() throws(StorageError) -> QuorumState {
+        let path = directory + "/" + MetadataStore.stateName
+        guard let text = try CheckpointFile.content(path, fileSystem: fileSystem)?.string else { return QuorumState() }
+        guard let epoch = JsonField.integer("leaderEpoch", in: text),
+            let leader = JsonField.integer("leaderId", in: text)
+        else { throw .malformed(path: path, reason: "has no leader or epoch") }
+        guard epoch >= 0, epoch < QuorumState.epochEnd.rawValue else {
+            throw .malformed(
+                path: path,
+                reason:
+                    "leaderEpoch \(epoch) is no epoch that elections lead to (0 to \(QuorumState.epochEnd.rawValue - 1)):"
+                    + " the file is damaged, or a damaged controller sent the epoch. Restore the file from a backup, or set leaderEpoch"
+                    + " to the highest epoch that the controllers' logs name with \"leads the quorum\"")
+        }
+        return QuorumState(
+            epoch: LeaderEpoch(Int32(clamping: epoch)), leader: NodeId(Int32(clamping: leader)),
+            votedFor: NodeId(Int32(clamping: JsonField.integer("votedId", in: text) ?? -1)),
+            votedDirectory: JsonField.text("votedDirectoryId", in: text).flatMap { Uuid($0) } ?? .zero)
+    }
+
+    func write(_ state: QuorumState) throws(StorageError) {
+        let text =
+            "{\"leaderId\":\(state.leader),\"leaderEpoch\":\(state.epoch),\"votedId\":\(state.votedFor),"
+            + "\"votedDirectoryId\":\"\(state.votedDirectory)\",\"data_version\":1}"
+        try CheckpointFile.replace(
+            MetadataStore.stateName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
+    }
+
+    // MARK: Formatting
+
+    /// Whether the directory has no log segment: it is new, or was only formatted.
+    package func isUnused() throws(StorageError) -> Bool {
+        guard try fileSystem.storage.attributes(directory) != nil else { return true }
+        return try fileSystem.storage.entries(directory).allSatisfy { SegmentFiles.parse($0.name) == nil }
+    }
+
+    /// Writes the first checkpoint of a cluster. `voters` is nil if the configuration or the leader names them.
+    package func format(
+        voters: VotersRecord?, records: [VersionedRecord], at time: Timestamp
+    ) throws(StorageError) {
+        try fileSystem.storage.createDirectory(directory)
+        try write(
+            MetadataSnapshot(
+                end: .zero, epoch: LeaderEpoch(0), voters: voters, records: records,
+                timestamp: time), at: time)
+        let metadata = "version: 0\ntopic_id: \(Uuid.metadataTopic)"
+        try CheckpointFile.replace(
+            "partition.metadata", in: directory, with: ByteSlice(Array(metadata.utf8)), fileSystem: fileSystem)
+        try write(QuorumState())
+    }
+}
+
+/// Reads values from the small JSON files that Kafka writes; they are flat, and their strings have no quotes.
+enum JsonField {
+    static func integer(_ name: String, in text: String) -> Int64? {
+        guard let range = text.firstRange(of: "\"\(name)\":") else { return nil }
+        return Int64(text[range.upperBound...].drop { $0 == " " }.prefix { $0.isNumber || $0 == "-" })
+    }
+
+    static func text(_ name: String, in text: String) -> String? {
+        guard let range = text.firstRange(of: "\"\(name)\":") else { return nil }
+        let value = text[range.upperBound...].drop { $0 == " " }
+        return value.first == "\"" ? String(value.dropFirst().prefix { $0 != "\"" }) : nil
+    }
+}

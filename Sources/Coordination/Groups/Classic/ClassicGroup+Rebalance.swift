@@ -1,0 +1,154 @@
+// The rebalance of a classic group: which members the coordinator waits for, and for how long, and what happens to
+// members that do not join, do not sync, or send no heartbeats.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension ClassicGroup {
+    // MARK: Joining
+
+    /// The next generation. Negative ones stand for no generation.
+    private var nextGeneration: Int32 { generation == .max ? 1 : max(generation, 0) + 1 }
+
+    mutating func rebalanceOrCompleteJoin(_ context: GroupContext, result: inout GroupResult) {
+        if state == .preparingRebalance {
+            completeJoinIfAllJoined(context, result: &result)
+        } else {
+            prepareRebalance(context, result: &result)
+        }
+    }
+
+    /// Starts a rebalance: all members must rejoin.
+    mutating func prepareRebalance(_ context: GroupContext, result: inout GroupResult) {
+        if state == .completingRebalance { failSyncs(.rebalanceInProgress, context: context, result: &result) }
+        pendingSync = []
+        deadlines.set(.syncing, instant: nil)
+        let isFirst = state == .empty
+        history.recordRebalanceStart("generation \(nextGeneration)", moment: context.moment)
+        enter(.preparingRebalance, moment: context.moment)
+        guard isFirst else {
+            if hasAllJoined { return completeJoin(context, result: &result) }
+            deadlines.set(.joining, instant: context.moment.now + rebalanceTimeout)
+            return
+        }
+        // A new group waits for the members that start at the same time (`group.initial.rebalance.delay.ms`).
+        let delay = context.settings.initialRebalanceDelay
+        hasNewMember = false
+        initialDelay = (delay, max(rebalanceTimeout - delay, .zero))
+        if delay <= .zero { return handleInitialDelayExpiry(context, result: &result) }
+        deadlines.set(.joining, instant: context.moment.now + delay)
+    }
+
+    /// Completes the join phase if all members have joined, unless the group is new and still waits for more members.
+    mutating func completeJoinIfAllJoined(_ context: GroupContext, result: inout GroupResult) {
+        guard state == .preparingRebalance, previousState != .empty, hasAllJoined else { return }
+        completeJoin(context, result: &result)
+    }
+
+    mutating func handleJoinTimeout(_ context: GroupContext, result: inout GroupResult) {
+        if initialDelay == nil {
+            completeJoin(context, result: &result)
+        } else {
+            handleInitialDelayExpiry(context, result: &result)
+        }
+    }
+
+    private mutating func handleInitialDelayExpiry(_ context: GroupContext, result: inout GroupResult) {
+        guard let delay = initialDelay, hasNewMember, delay.remaining > .zero else {
+            return completeJoin(context, result: &result)
+        }
+        hasNewMember = false
+        let next = min(context.settings.initialRebalanceDelay, delay.remaining)
+        initialDelay = (next, max(delay.remaining - delay.step, .zero))
+        deadlines.set(.joining, instant: context.moment.now + next)
+    }
+
+    /// Begins the next generation with the members that have joined, and the static members.
+    mutating func completeJoin(_ context: GroupContext, result: inout GroupResult) {
+        deadlines.set(.joining, instant: nil)
+        initialDelay = nil
+        for member in sortedMembers where member.joining == nil && !member.isStatic {
+            remove(member.id)
+            recordLeave(of: member.id, reason: "it did not join the rebalance in time", moment: context.moment)
+        }
+        if !electJoinedLeader(), !members.isEmpty {
+            // Only static members are left, and none has joined: they stay until their session timeouts.
+            deadlines.set(.joining, instant: context.moment.now + rebalanceTimeout)
+            return
+        }
+        generation = nextGeneration
+        pendingSync = []
+        protocolName = members.isEmpty ? nil : electedProtocol()
+        if members.isEmpty, let subscribedTopics, !subscribedTopics.isEmpty {
+            history.recordLastSubscription(of: subscribedTopics)
+        }
+        subscribedTopics = knownSubscriptions()
+        guard !members.isEmpty else {
+            enter(.empty, moment: context.moment)
+            history.recordRebalanceEnd("generation \(generation) without members", moment: context.moment)
+            return emit([:], result: &result)
+        }
+        enter(.completingRebalance, moment: context.moment)
+        for member in sortedMembers {
+            if let joining = member.joining {
+                result.respond(joining.token, reply: joinResponse(member.id, asLeader: leader == member.id))
+            }
+            update(member.id) {
+                $0.joining = nil
+                $0.isNew = false
+            }
+            expectHeartbeat(member.id, moment: context.moment)
+            pendingSync.insert(member.id)
+        }
+        deadlines.set(.syncing, instant: context.moment.now + rebalanceTimeout)
+    }
+
+    /// Makes sure that the leader has joined, since it must assign. Returns false if no member has joined.
+    private mutating func electJoinedLeader() -> Bool {
+        guard let leader else { return false }
+        if members[leader]?.joining != nil { return true }
+        guard let next = sortedMembers.first(where: { $0.joining != nil }) else { return false }
+        self.leader = next.id
+        return true
+    }
+
+    // MARK: Session timeouts
+
+    mutating func expire(_ memberId: String, context: GroupContext, result: inout GroupResult) {
+        guard let member = members[memberId] else {
+            remove(memberId)
+            if state == .preparingRebalance, hasAllJoined, !isInInitialDelay { completeJoin(context, result: &result) }
+            return
+        }
+        // A member with a parked request cannot send heartbeats. Its session starts again with the response.
+        if member.isWaiting, !member.isNew { return }
+        recordLeave(
+            of: memberId, reason: "it sent no heartbeat for its session timeout of \(member.sessionTimeout) ms",
+            moment: context.moment)
+        removeMember(member, result: &result)
+        rebalanceAfterRemoval(context, result: &result)
+    }
+
+    /// Removes a member. Its parked requests get UNKNOWN_MEMBER_ID, so that it rejoins if it is alive.
+    mutating func removeMember(_ member: ClassicMember, result: inout GroupResult) {
+        if let joining = member.joining { result.respond(joining.token, reply: .error("", code: .unknownMemberId)) }
+        if let syncing = member.syncing {
+            result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = .unknownMemberId })
+        }
+        remove(member.id)
+    }
+
+    /// Rebalances the group after members were removed.
+    mutating func rebalanceAfterRemoval(_ context: GroupContext, result: inout GroupResult) {
+        switch state {
+        case .stable, .completingRebalance: prepareRebalance(context, result: &result)
+        case .preparingRebalance:
+            if hasAllJoined, !isInInitialDelay || members.isEmpty { completeJoin(context, result: &result) }
+        case .empty: break
+        }
+    }
+
+    /// Whether the group is new and still waits for more members.
+    private var isInInitialDelay: Bool { initialDelay != nil }
+}

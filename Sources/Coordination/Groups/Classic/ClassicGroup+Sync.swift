@@ -1,0 +1,193 @@
+// SyncGroup, Heartbeat and LeaveGroup in a classic group, and the check of its offset commits.
+
+package import Basics
+import Bytes
+package import CoordinatorKit
+package import KafkaProtocol
+
+extension ClassicGroup {
+    /// The maximum size of a single-record batch, excluding the value and the group ID.
+    private static let recordOverhead = 128
+
+    // MARK: SyncGroup
+
+    /// Handles a SyncGroup request. The request is parked until the leader sends the assignments.
+    package mutating func sync(
+        _ request: SyncGroupRequest, token: ReplyToken<SyncGroupResponse>, context: GroupContext,
+        result: inout GroupResult
+    ) {
+        if let code = syncError(for: request) {
+            return result.respond(token, reply: SyncGroupResponse { $0.errorCode = code })
+        }
+        let memberId = request.memberId
+        history.recordHeartbeat(memberId, moment: context.moment)
+        pendingSync.remove(memberId)
+        if pendingSync.isEmpty { deadlines.set(.syncing, instant: nil) }
+        guard state == .completingRebalance else {
+            return result.respond(token, reply: syncResponse(members[memberId]?.assignment ?? .empty))
+        }
+        if let earlier = members[memberId]?.syncing {
+            result.respond(earlier, reply: SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
+        }
+        update(memberId) { $0.syncing = token }
+        if leader == memberId { assign(request, context: context, result: &result) }
+    }
+
+    /// Whether a SyncGroup request of this member would bring the assignments.
+    func awaitsAssignments(of memberId: String) -> Bool { state == .completingRebalance && leader == memberId }
+
+    /// The error for a SyncGroup request; nil if it is accepted.
+    private func syncError(for request: SyncGroupRequest) -> ErrorCode? {
+        if isEmpty { return .unknownMemberId }
+        if let code = memberError(request.memberId, instance: request.groupInstanceId) { return code }
+        if request.generationId != generation { return .illegalGeneration }
+        if let type = request.protocolType, let protocolType, type != protocolType { return .inconsistentGroupProtocol }
+        if let name = request.protocolName, let protocolName, name != protocolName { return .inconsistentGroupProtocol }
+        return state == .preparingRebalance ? .rebalanceInProgress : nil
+    }
+
+    private func syncResponse(_ assignment: ByteSlice) -> SyncGroupResponse {
+        SyncGroupResponse {
+            $0.protocolType = protocolType
+            $0.protocolName = protocolName
+            $0.assignment = assignment
+        }
+    }
+
+    /// Applies the leader's assignments, and responds to all parked SyncGroup requests. A member that the leader has
+    /// left out gets an empty assignment.
+    private mutating func assign(_ request: SyncGroupRequest, context: GroupContext, result: inout GroupResult) {
+        var assignments = members.mapValues { _ in ByteSlice.empty }
+        for entry in request.assignments where assignments[entry.memberId] != nil {
+            assignments[entry.memberId] = ByteSlice(entry.assignment.array)
+        }
+        if usesConsumerProtocol, context.forGroup(id).isPaused {
+            assignments = members.mapValues { member in
+                let version = ConsumerProtocol.version(of: member.metadata(protocolName)) ?? 0
+                return ConsumerProtocol.encode([:], version: version, image: context.image)
+            }
+        }
+        let record = GroupRecord.classicGroup(GroupMetadataKey { $0.group = id }, value(assignments))
+        let maxSize = value(assignments).encodedSize(version: 3) + id.utf8.count + ClassicGroup.recordOverhead
+        guard context.settings.fits([record], maxSize: maxSize) else {
+            failSyncs(.unknownServerError, context: context, result: &result)
+            return prepareRebalance(context, result: &result)
+        }
+        emit(assignments, result: &result)
+        for member in sortedMembers {
+            guard let syncing = member.syncing else { continue }
+            result.respond(syncing, reply: syncResponse(member.assignment))
+            update(member.id) { $0.syncing = nil }
+            expectHeartbeat(member.id, moment: context.moment)
+        }
+        enter(.stable, moment: context.moment)
+        history.recordRebalanceEnd("generation \(generation) with \(members.count) members", moment: context.moment)
+    }
+
+    /// Responds to all parked SyncGroup requests with an error, and clears the assignments.
+    mutating func failSyncs(_ code: ErrorCode, context: GroupContext, result: inout GroupResult) {
+        for member in sortedMembers {
+            if let syncing = member.syncing {
+                result.respond(syncing, reply: SyncGroupResponse { $0.errorCode = code })
+                expectHeartbeat(member.id, moment: context.moment)
+            }
+            update(member.id) {
+                $0.syncing = nil
+                $0.assignment = .empty
+            }
+        }
+    }
+
+    /// Removes the members that have sent no SyncGroup in time.
+    mutating func handleSyncTimeout(_ context: GroupContext, result: inout GroupResult) {
+        guard state == .completingRebalance || state == .stable, !pendingSync.isEmpty else { return }
+        for memberId in pendingSync.sorted() {
+            remove(memberId)
+            recordLeave(of: memberId, reason: "it sent no SyncGroup in time", moment: context.moment)
+        }
+        prepareRebalance(context, result: &result)
+    }
+
+    // MARK: Heartbeat
+
+    /// Handles a Heartbeat request. Also returns the group's next deadline.
+    package mutating func heartbeat(
+        _ request: HeartbeatRequest, moment: Moment
+    ) -> (code: ErrorCode, nextDeadline: Instant?) {
+        let code = checkHeartbeat(request, moment: moment)
+        return (code, nextDeadline)
+    }
+
+    private mutating func checkHeartbeat(_ request: HeartbeatRequest, moment: Moment) -> ErrorCode {
+        if let code = memberError(request.memberId, instance: request.groupInstanceId) { return code }
+        if request.generationId != generation { return .illegalGeneration }
+        if isEmpty { return .unknownMemberId }
+        expectHeartbeat(request.memberId, moment: moment)
+        history.recordHeartbeat(request.memberId, moment: moment)
+        return state == .preparingRebalance ? .rebalanceInProgress : .none
+    }
+
+    // MARK: LeaveGroup
+
+    /// Removes members. Tools send only the instance ID of a static member.
+    package mutating func leave(
+        _ identities: [LeaveGroupRequest.MemberIdentity], context: GroupContext, result: inout GroupResult
+    ) -> [LeaveGroupResponse.MemberResponse] {
+        var hasLeft = false
+        let results = identities.map { identity in
+            let code = leave(identity, context: context, result: &result)
+            hasLeft = hasLeft || code == .none
+            return LeaveGroupResponse.MemberResponse(identity, code: code)
+        }
+        guard hasLeft else { return results }
+        switch state {
+        case .stable, .completingRebalance: prepareRebalance(context, result: &result)
+        case .preparingRebalance: completeJoinIfAllJoined(context, result: &result)
+        case .empty: break
+        }
+        return results
+    }
+
+    private mutating func leave(
+        _ identity: LeaveGroupRequest.MemberIdentity, context: GroupContext, result: inout GroupResult
+    ) -> ErrorCode {
+        let memberId: String
+        if identity.memberId.isEmpty {
+            guard let known = identity.groupInstanceId.flatMap({ staticMembers[$0] }) else { return .unknownMemberId }
+            memberId = known
+        } else if pendingMembers.contains(identity.memberId) {
+            remove(identity.memberId)
+            return .none
+        } else {
+            if let code = memberError(identity.memberId, instance: identity.groupInstanceId) { return code }
+            memberId = identity.memberId
+        }
+        if let member = members[memberId] {
+            removeMember(member, result: &result)
+            history.record(.memberLeft, member: memberId, reason: identity.reason ?? "it left", moment: context.moment)
+        }
+        return .none
+    }
+
+    // MARK: Offsets
+
+    /// The error for a commit of this member; nil if it is accepted. A commit counts as a heartbeat.
+    package mutating func validateCommit(
+        _ memberId: String, instance: String?, generation received: Int32, isTransactional: Bool, context: GroupContext
+    ) -> ErrorCode? {
+        if received < 0, isEmpty { return nil }
+        // An admin commit is safe while the group is paused and owns no partitions, because no member can overwrite it.
+        if received < 0, memberId.isEmpty, instance == nil, context.forGroup(id).isPaused, ownsNothing { return nil }
+        if received >= 0 || !memberId.isEmpty || instance != nil {
+            if let code = memberError(memberId, instance: instance) { return code }
+            if received != generation { return .illegalGeneration }
+        } else if !isTransactional {
+            return .unknownMemberId
+        }
+        if isTransactional { return nil }
+        if state == .completingRebalance { return .rebalanceInProgress }
+        expectHeartbeat(memberId, moment: context.moment)
+        history.recordHeartbeat(memberId, moment: context.moment)
+        return nil
+    }
+}

@@ -1,0 +1,47 @@
+// The description of a consumer group.
+
+import Basics
+import ClusterImage
+package import KafkaProtocol
+
+extension ConsumerGroup {
+    /// Kafka's name for the group's state.
+    package var stateName: String {
+        if isDeleted { return "Dead" }
+        if members.isEmpty { return "Empty" }
+        if epoch > targetEpoch { return "Assigning" }
+        return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
+    }
+
+    package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "consumer", state: stateName) }
+
+    /// Returns the description for ConsumerGroupDescribe, without partitions of deleted topics.
+    package func described(_ context: GroupContext) -> ConsumerGroupDescribeResponse.DescribedGroup {
+        ConsumerGroupDescribeResponse.DescribedGroup {
+            $0.groupId = id
+            $0.groupState = stateName
+            $0.groupEpoch = epoch
+            $0.assignmentEpoch = targetEpoch
+            $0.assignorName = preferredAssignor(context.settings)
+            $0.members = sortedMembers.map { described($0, image: context.image) }
+        }
+    }
+
+    private typealias Described = ConsumerGroupDescribeResponse.Member
+
+    private func described(_ member: ConsumerGroupMember, image: ClusterImage) -> Described {
+        Described {
+            $0.memberId = member.id
+            $0.instanceId = member.instanceId
+            $0.rackId = member.rackId
+            $0.memberEpoch = member.epoch
+            $0.clientId = member.clientId
+            $0.clientHost = member.clientHost
+            $0.subscribedTopicNames = member.topics
+            $0.subscribedTopicRegex = member.pattern
+            $0.assignment.topicPartitions = member.assignedPartitions.described(image)
+            $0.targetAssignment.topicPartitions = (targets[member.id] ?? [:]).described(image)
+            $0.memberType = member.usesClassicProtocol ? 0 : 1
+        }
+    }
+}

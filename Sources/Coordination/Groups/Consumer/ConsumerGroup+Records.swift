@@ -1,0 +1,86 @@
+// The records of a consumer group. Their order within a decision is Kafka's, and part of it matters: a member's current
+// assignment is deleted before its target assignment, and that before the member.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension ConsumerGroup {
+    /// Adds a record to the result, and applies it immediately.
+    mutating func emit(_ record: GroupRecord, result: inout GroupResult) {
+        replay(record)
+        result.records.append(record)
+    }
+
+    mutating func emitMember(_ member: ConsumerGroupMember, result: inout GroupResult) {
+        emit(.member(.init(id, memberId: member.id), member.metadataRecord), result: &result)
+    }
+
+    mutating func emitCurrent(_ member: ConsumerGroupMember, result: inout GroupResult) {
+        emit(.memberCurrent(.init(id, memberId: member.id), member.current), result: &result)
+    }
+
+    mutating func emitTarget(_ memberId: String, target: TopicAssignment, result: inout GroupResult) {
+        let value = ConsumerGroupTargetAssignmentMemberValue { $0.topicPartitions = target.listed() }
+        emit(.memberTarget(.init(id, memberId: memberId), value), result: &result)
+    }
+
+    mutating func emitTargetEpoch(_ epoch: Int32, timestamp: Int64, result: inout GroupResult) {
+        let value = ConsumerGroupTargetAssignmentMetadataValue {
+            $0.assignmentEpoch = epoch
+            $0.assignmentTimestamp = timestamp
+        }
+        emit(.target(ConsumerGroupTargetAssignmentMetadataKey { $0.groupId = id }, value), result: &result)
+    }
+
+    mutating func emitEpoch(_ epoch: Int32, hash: Int64, result: inout GroupResult) {
+        // A group begins in epoch 1, and one that was a classic group then takes over its generation, whatever that is.
+        precondition(epoch > self.epoch || self.epoch == .max || self.epoch == 1, "the epoch of a group only rises")
+        let value = ConsumerGroupMetadataValue {
+            $0.epoch = epoch
+            $0.metadataHash = hash
+        }
+        emit(.consumerGroup(ConsumerGroupMetadataKey { $0.groupId = id }, value), result: &result)
+    }
+
+    mutating func emitPattern(_ pattern: String, resolved: ResolvedPattern?, result: inout GroupResult) {
+        let key = ConsumerGroupRegularExpressionKey {
+            $0.groupId = id
+            $0.regularExpression = pattern
+        }
+        let value = resolved.map { resolved in
+            ConsumerGroupRegularExpressionValue {
+                $0.topics = resolved.topics.sorted()
+                $0.version = resolved.version
+                $0.timestamp = resolved.timestamp
+            }
+        }
+        emit(.pattern(key, value), result: &result)
+    }
+
+    /// Writes the tombstones of a member. The caller bumps the group epoch.
+    mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
+        emit(.memberCurrent(.init(id, memberId: memberId), nil), result: &result)
+        emit(.memberTarget(.init(id, memberId: memberId), nil), result: &result)
+        emit(.member(.init(id, memberId: memberId), nil), result: &result)
+    }
+
+    mutating func emitPartitionMetadataRemoval(_ result: inout GroupResult) {
+        guard hasPartitionMetadata else { return }
+        emit(.partitionMetadata(ConsumerGroupPartitionMetadataKey { $0.groupId = id }, nil), result: &result)
+    }
+
+    /// Writes the tombstones of the group and all its members.
+    package mutating func delete(_ result: inout GroupResult) {
+        let memberIds = members.keys.sorted()
+        for memberId in memberIds { emit(.memberCurrent(.init(id, memberId: memberId), nil), result: &result) }
+        for memberId in memberIds { emit(.memberTarget(.init(id, memberId: memberId), nil), result: &result) }
+        emit(.target(ConsumerGroupTargetAssignmentMetadataKey { $0.groupId = id }, nil), result: &result)
+        for memberId in memberIds { emit(.member(.init(id, memberId: memberId), nil), result: &result) }
+        for pattern in patterns.keys.sorted() { emitPattern(pattern, resolved: nil, result: &result) }
+        emitPartitionMetadataRemoval(&result)
+        emit(.consumerGroup(ConsumerGroupMetadataKey { $0.groupId = id }, nil), result: &result)
+        timers = MemberTimers()
+        matching = nil
+    }
+}

@@ -1,0 +1,154 @@
+// ListGroups, DescribeGroups and DeleteGroups. Lists and descriptions have the committed state only.
+
+import Basics
+import Bytes
+package import CoordinatorKit
+package import KafkaProtocol
+
+extension GroupCoordinator {
+    /// Handles a ListGroups request. The case of states and types does not matter.
+    package mutating func listGroups(
+        _ request: ListGroupsRequest, token: ReplyToken<ListGroupsResponse>, moment: Moment
+    ) -> GroupResult {
+        let states = Set(request.statesFilter.map { $0.lowercased() })
+        let types = Set(request.typesFilter.map { $0.lowercased() })
+        var response = ListGroupsResponse()
+        for groupId in Set(groupIds).union(committedView.changedGroups).sorted() {
+            guard let listed = listed(groupId), states.isEmpty || states.contains(listed.groupState.lowercased()),
+                types.isEmpty || types.contains(listed.groupType)
+            else { continue }
+            response.groups.append(listed)
+        }
+        return .responding(token, reply: response, isImmediate: true)
+    }
+
+    private func listed(_ groupId: String) -> ListGroupsResponse.ListedGroup? {
+        switch committedGroup(groupId) {
+        case .missing: return nil
+        case .consumer(let group): return group.listed
+        case .share(let group): return group.listed
+        case .streams(let group): return group.listed
+        case .classic(let group):
+            return .init(groupId, type: "classic", protocolType: group.protocolType ?? "", state: group.state.rawValue)
+        }
+    }
+
+    /// Handles one group of a DescribeGroups request, which must be classic.
+    package mutating func describeGroup(
+        _ groupId: String, client: GroupClient, token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, moment: Moment
+    ) -> GroupResult {
+        var described = DescribeGroupsResponse.DescribedGroup()
+        described.groupId = groupId
+        let group = committedGroup(groupId)
+        if case .classic(let group) = group {
+            group.describe(&described)
+        } else {
+            // Before version 6 an unknown group has the state Dead and no error (KIP-1043).
+            if client.version >= 6 { described = group.notFound(groupId, as: "classic") }
+            described.groupState = "Dead"
+        }
+        return .responding(token, reply: described, isImmediate: true)
+    }
+
+    /// Handles one group of a DeleteGroups request. If a share group still has share-partition state, the reply lists
+    /// those partitions, and the caller retries after deleting their state.
+    package mutating func deleteGroup(_ groupId: String, token: ReplyToken<GroupDeletion>, moment: Moment)
+        -> GroupResult
+    {
+        if let group = share[groupId], group.isEmpty, !group.partitions.isEmpty {
+            return beginShareDeletion(groupId, topics: nil, token: token, moment: moment)
+        }
+        var result = GroupResult()
+        let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty
+        if let isEmpty = isEmpty ?? share[groupId]?.isEmpty ?? streams[groupId]?.isEmpty {
+            if isEmpty { remove(groupId, result: &result, moment: moment) }
+            result.respond(token, reply: .finished(isEmpty ? .none : .nonEmptyGroup))
+        } else {
+            result.respond(token, reply: .finished(.groupIdNotFound))
+        }
+        return result
+    }
+
+    /// Writes tombstones for the group and its offsets.
+    mutating func remove(_ groupId: String, result: inout GroupResult, moment: Moment) {
+        for id in offsets.partitions(of: groupId) { removeOffset(groupId, id: id, result: &result, moment: moment) }
+        removeRecord(groupId, result: &result, moment: moment)
+    }
+
+    /// Writes tombstones for a group without members and offsets.
+    mutating func removeRecord(_ groupId: String, result: inout GroupResult, moment: Moment) {
+        if consumer[groupId] != nil {
+            removeEmptyConsumerGroup(groupId, result: &result)
+        } else if share[groupId] != nil {
+            removeEmptyShareGroup(groupId, result: &result)
+        } else if streams[groupId] != nil {
+            removeEmptyStreamsGroup(groupId, result: &result)
+        } else {
+            emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), result: &result, moment: moment)
+        }
+        handleGroupChange(groupId)
+    }
+}
+
+extension ListGroupsResponse.ListedGroup {
+    /// All groups but classic ones have their type as their protocol type.
+    init(_ groupId: String, type: String, protocolType: String? = nil, state: String) {
+        self.init()
+        self.groupId = groupId
+        groupType = type
+        self.protocolType = protocolType ?? type
+        groupState = state
+    }
+}
+
+/// One group's entry in a describe response: its description or an error.
+package protocol GroupDescription: WireStruct {
+    var groupId: String { get set }
+    var errorCode: ErrorCode { get set }
+    var errorMessage: String? { get set }
+    var authorizedOperations: Int32 { get set }
+}
+
+extension DescribeGroupsResponse.DescribedGroup: GroupDescription {}
+extension ConsumerGroupDescribeResponse.DescribedGroup: GroupDescription {}
+extension ShareGroupDescribeResponse.DescribedGroup: GroupDescription {}
+extension StreamsGroupDescribeResponse.DescribedGroup: GroupDescription {}
+
+extension GroupDescription {
+    package init(_ groupId: String, code: ErrorCode, message: String? = nil) {
+        self.init()
+        self.groupId = groupId
+        errorCode = code
+        errorMessage = message
+    }
+}
+
+extension GroupSnapshot {
+    /// The error entry for a group that is missing or is not of the requested type `kind`.
+    func notFound<Described: GroupDescription>(_ groupId: String, as kind: String) -> Described {
+        if case .missing = self {
+            return Described(groupId, code: .groupIdNotFound, message: "Group \(groupId) not found.")
+        }
+        return Described(
+            groupId, code: .groupIdNotFound, message: GroupError.wrongGroupType(groupId, than: kind).message)
+    }
+}
+
+extension ClassicGroup {
+    /// Fills the description. The metadata of members is valid only in a stable group.
+    fileprivate func describe(_ described: inout DescribeGroupsResponse.DescribedGroup) {
+        described.groupState = state.rawValue
+        described.protocolType = protocolType ?? ""
+        described.protocolData = state == .stable ? protocolName ?? "" : ""
+        described.members = sortedMembers.map { member in
+            DescribeGroupsResponse.DescribedGroupMember {
+                $0.memberId = member.id
+                $0.groupInstanceId = member.instanceId
+                $0.clientId = member.clientId
+                $0.clientHost = member.clientHost
+                $0.memberMetadata = state == .stable ? member.metadata(protocolName) : .empty
+                $0.memberAssignment = member.assignment
+            }
+        }
+    }
+}

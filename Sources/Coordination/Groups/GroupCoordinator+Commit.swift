@@ -1,0 +1,159 @@
+// Commits of offsets: which members may commit, and how large a commit may be.
+//
+// The offsets of a commit are written in one batch, or not at all. An offset whose metadata text is too long is left
+// out; any other error rejects the whole commit.
+
+import Basics
+import Bytes
+import ClusterImage
+package import CoordinatorKit
+import KafkaProtocol
+import Records
+
+extension GroupCoordinator {
+    /// The first version whose response can have GROUP_ID_NOT_FOUND.
+    private static let firstVersionWithGroupIdNotFound: Int16 = 9
+    /// The maximum size of an offset record, excluding its strings.
+    private static let offsetRecordOverhead = 160
+
+    /// Handles an offset commit. The caller has checked that the partitions exist and has resolved topic names. With
+    /// `transaction`, the offsets take effect only when the transaction commits.
+    package mutating func commitOffsets(
+        _ commit: OffsetCommit, in transaction: OffsetTransaction? = nil, client: GroupClient,
+        token: ReplyToken<[OffsetCommit.Topic]>, moment: Moment
+    ) -> GroupResult {
+        var result = GroupResult()
+        let permission = permission(for: commit, isTransactional: transaction != nil, client: client, moment: moment)
+        let (topics, records) = offsets(in: commit, moment: moment)
+        if let code = commitError(permission, of: records, in: commit) {
+            return .responding(token, reply: topics.map { $0.refused(code) })
+        }
+        updateDeadline(commit.groupId)
+        for record in records { emit(record, ofTransaction: transaction?.producerId, result: &result, moment: moment) }
+        if let transaction, !records.isEmpty {
+            result.kind = .transaction(
+                producerId: transaction.producerId, epoch: transaction.epoch, permit: transaction.permit)
+        }
+        if commit.epoch < 0, commit.memberId.isEmpty {
+            recordOffsets(
+                commit.groupId, verb: "stored", counts: commit.topics.map(\.partitions.count), by: client,
+                moment: moment)
+        }
+        result.respond(token, reply: topics)
+        return result
+    }
+
+    // MARK: Permission
+
+    private mutating func permission(
+        for commit: OffsetCommit, isTransactional: Bool, client: GroupClient, moment: Moment
+    ) -> CommitPermission {
+        let groupId = commit.groupId
+        if classic[groupId] != nil {
+            let context = context(moment)
+            let code = classic[groupId]?.validateCommit(
+                commit.memberId, instance: commit.instance, generation: commit.epoch, isTransactional: isTransactional,
+                context: context)
+            return code.map { .rejected($0) } ?? .granted
+        }
+        if let group = consumer[groupId] {
+            return group.validateCommit(
+                commit.memberId, instance: commit.instance, epoch: commit.epoch,
+                isTransactional: isTransactional, version: client.version,
+                isPaused: context(moment).forGroup(groupId).isPaused)
+        }
+        if let group = streams[groupId] {
+            return group.validateCommit(
+                commit, isTransactional: isTransactional, version: client.version,
+                isPaused: context(moment).forGroup(groupId).isPaused)
+        }
+        if share[groupId] != nil { return .rejected(.groupIdNotFound) }
+        // A commit without a generation needs no group: its offsets create one.
+        if commit.epoch < 0 { return hasCapacity ? .granted : .rejected(.coordinatorNotAvailable) }
+        return .rejected(
+            client.version >= GroupCoordinator.firstVersionWithGroupIdNotFound ? .groupIdNotFound : .illegalGeneration)
+    }
+
+    private func commitError(
+        _ permission: CommitPermission, of records: [GroupRecord], in commit: OffsetCommit
+    ) -> ErrorCode? {
+        switch permission {
+        case .rejected(let code): return code
+        case .granted: break
+        case .perPartition(let code):
+            guard records.allSatisfy({ isEpochValid($0, commit: commit) }) else { return code }
+        }
+        let perRecord = GroupCoordinator.offsetRecordOverhead + commit.groupId.utf8.count
+        let maxSize = commit.topics.reduce(0) { size, topic in
+            topic.partitions.reduce(size) { $0 + perRecord + topic.name.utf8.count + $1.metadata.utf8.count }
+        }
+        return settings.fits(records, maxSize: maxSize) ? nil : .invalidCommitOffsetSize
+    }
+
+    /// Whether a member of a consumer or streams group may still commit for this partition in the epoch that it names.
+    private func isEpochValid(_ record: GroupRecord, commit: OffsetCommit) -> Bool {
+        guard case .offset(let key, let value?) = record else { return true }
+        let memberId = commit.memberId
+        let epoch = commit.epoch
+        return consumer[commit.groupId]?.mayCommit(value.topicId, partition: key.partition, by: memberId, epoch: epoch)
+            ?? streams[commit.groupId]?.mayCommit(key.topic, partition: key.partition, by: memberId, epoch: epoch)
+            ?? true
+    }
+
+    // MARK: Offset records
+
+    /// The result of a commit that is accepted, and its records.
+    private func offsets(in commit: OffsetCommit, moment: Moment) -> ([OffsetCommit.Topic], [GroupRecord]) {
+        var topics = commit.topics
+        var records: [GroupRecord] = []
+        let expiry = GroupCoordinator.expiry(of: commit, moment: moment)
+        for (topicIndex, topic) in commit.topics.enumerated() {
+            // Prefer the request's topic ID, because the commit may be for a deleted topic with the same name.
+            let topicId = topic.id == .zero ? image.topicIds[topic.name] ?? .zero : topic.id
+            for (index, partition) in topic.partitions.enumerated() {
+                // Kafka counts UTF-16 code units.
+                guard partition.metadata.utf16.count <= settings.maxOffsetMetadataBytes else {
+                    topics[topicIndex].partitions[index].error = .offsetMetadataTooLarge
+                    continue
+                }
+                let key = OffsetCommitKey {
+                    $0.group = commit.groupId
+                    $0.topic = topic.name
+                    $0.partition = partition.index
+                }
+                let value = OffsetCommitValue {
+                    $0.offset = partition.offset
+                    $0.leaderEpoch = partition.leaderEpoch
+                    $0.metadata = partition.metadata
+                    $0.commitTimestamp = moment.wallClock.milliseconds
+                    $0.expireTimestamp = expiry
+                    $0.topicId = topicId
+                }
+                records.append(.offset(key, value))
+            }
+        }
+        return (topics, records)
+    }
+
+    /// The offsets' expiry time in wall-clock milliseconds, or -1 if the group's retention applies.
+    private static func expiry(of commit: OffsetCommit, moment: Moment) -> Int64 {
+        guard commit.retentionMs >= 0 else { return -1 }
+        let (sum, didOverflow) = moment.wallClock.milliseconds.addingReportingOverflow(commit.retentionMs)
+        return didOverflow ? .max : sum
+    }
+}
+
+extension GroupSettings {
+    /// Whether `records` fit into one batch of the topic. `maxSize` is an upper bound of their size without
+    /// compression.
+    func fits(_ records: [GroupRecord], maxSize: Int) -> Bool {
+        if records.isEmpty || maxSize <= maxRecordBytes { return true }
+        let batch = RecordBatch(
+            plain: records.map(\.plain), at: .zero, epoch: .none, timestamp: Timestamp(milliseconds: 0),
+            isControl: false)
+        if batch.bytes.count <= maxRecordBytes { return true }
+        guard compression != .none else { return false }
+        let compressed = try? batch.recompressed(compression, level: nil, expansionLimit: .max)
+        return compressed.map { $0.count <= maxRecordBytes } ?? false
+    }
+}

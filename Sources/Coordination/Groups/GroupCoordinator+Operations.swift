@@ -1,0 +1,144 @@
+// The history of a group and its pauses, for `martlet` commands.
+
+import Basics
+import ClusterImage
+package import CoordinatorKit
+import KafkaProtocol
+
+extension GroupCoordinator {
+    // MARK: History
+
+    func history(_ groupId: String) -> GroupHistory {
+        if let group = streams[groupId] { return group.history }
+        return classic[groupId]?.history ?? consumer[groupId]?.history ?? share[groupId]?.history ?? GroupHistory()
+    }
+
+    mutating func recordEvent(_ groupId: String, kind: GroupEvent.Kind, reason: String, moment: Moment) {
+        classic[groupId]?.history.record(kind, reason: reason, moment: moment)
+        consumer[groupId]?.history.record(kind, reason: reason, moment: moment)
+        streams[groupId]?.history.record(kind, reason: reason, moment: moment)
+    }
+
+    /// Records that a non-member changed offsets. A group that only stores offsets has no history.
+    mutating func recordOffsets(
+        _ groupId: String, verb: String, counts: [Int], by client: GroupClient, moment: Moment
+    ) {
+        guard consumer[groupId] != nil || streams[groupId] != nil || classic[groupId]?.protocolType != nil else {
+            return
+        }
+        let count = counts.reduce(0, +)
+        recordEvent(
+            groupId, kind: .offsetsSet, reason: "client \(client.id) at \(client.host) \(verb) \(count) offsets",
+            moment: moment)
+    }
+
+    /// Returns the recent events of a group, and the time since the last heartbeat of each member. The response
+    /// includes uncommitted changes and does not wait, because operators request it when a group is stuck.
+    package mutating func explain(_ groupId: String, token: ReplyToken<GroupExplanation?>, moment: Moment)
+        -> GroupResult
+    {
+        recordLeasedHeartbeats(of: groupId)
+        let context = context(moment).forGroup(groupId)
+        var explanation =
+            classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context)
+            ?? share[groupId]?.explained(context)
+        if let group = streams[groupId] { explanation = group.explained(context) }
+        explanation?.progress = progress(of: groupId, moment: moment)
+        return .responding(token, reply: explanation, isImmediate: true)
+    }
+
+    /// The time since each committed offset last changed or, for topics without commits, since members started
+    /// consuming. Limited to `GroupExplanation.maxProgress` entries.
+    private func progress(of groupId: String, moment: Moment) -> [TopicPartition: Duration] {
+        var found: [TopicPartition: Duration] = [:]
+        for (topic, partitions) in offsets[groupId].sorted(by: { $0.key < $1.key }) {
+            for (partition, offset) in partitions.sorted(by: { $0.key < $1.key }) {
+                guard found.count < GroupExplanation.maxProgress else { return found }
+                let age = moment.wallClock.milliseconds - offset.progressTime.milliseconds
+                found[TopicPartition(topic, partition)] = .milliseconds(max(0, age))
+            }
+        }
+        let history = history(groupId)
+        guard let since = history.readingSince else { return found }
+        var topics = classic[groupId]?.subscribedTopics ?? Set((consumer[groupId]?.subscribedTopics ?? [:]).keys)
+        if let group = streams[groupId], !group.isEmpty { topics = Set(group.subtopologiesByTopic.keys) }
+        for topic in (topics.isEmpty ? history.formerTopics : topics).sorted() where offsets[groupId][topic] == nil {
+            for partition in (image.topic(named: topic)?.partitions ?? [:]).keys.sorted() {
+                guard found.count < GroupExplanation.maxProgress else { return found }
+                found[TopicPartition(topic, partition)] = .milliseconds(
+                    max(0, moment.wallClock.milliseconds - since.milliseconds))
+            }
+        }
+        return found
+    }
+
+    // MARK: Pauses
+
+    /// Applies the pause in the group's configuration.
+    mutating func applyPause(
+        _ groupId: String, context: GroupContext, isLoading: Bool = false, result: inout GroupResult
+    ) {
+        classic[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
+        streams[groupId]?.applyPause(context.forGroup(groupId))
+        guard consumer[groupId] != nil else { return }
+        mutateGroup(groupId, result: &result) { core, result in
+            core.consumer[groupId]?.applyPause(context, isLoading: isLoading, result: &result)
+        }
+    }
+
+    /// Applies the configurations of `groups`, which have changed since `before`.
+    mutating func applyConfigurations(
+        of groups: [String], from before: ClusterImage, moment: Moment, result: inout GroupResult
+    ) {
+        let context = context(moment)
+        for groupId in groups where exists(groupId) {
+            if before.hasSingleActive(groupId) != image.hasSingleActive(groupId) {
+                reassignShare(groupId, result: &result)
+            }
+            applyPause(groupId, context: context, result: &result)
+            handleGroupChange(groupId)
+            result.endPart()
+        }
+    }
+}
+
+extension ClassicGroup {
+    fileprivate func explained(_ context: GroupContext) -> GroupExplanation {
+        GroupExplanation(
+            type: "classic", state: state.rawValue, isPaused: context.isPaused, ownsNothing: ownsNothing,
+            events: history.events,
+            members: sortedMembers.map { member in
+                GroupExplanation.Member(
+                    // A member with a waiting request sends no heartbeats.
+                    id: member.id,
+                    heartbeatAge: member.isWaiting
+                        ? .zero : history.heartbeatAge(of: member.id, moment: context.moment),
+                    sessionTimeout: .milliseconds(Int64(member.sessionTimeout)),
+                    isAwaited: awaits(member, context: context))
+            })
+    }
+
+    private func awaits(_ member: ClassicMember, context: GroupContext) -> Bool {
+        switch state {
+        case .preparingRebalance: member.joining == nil
+        case .completingRebalance: member.syncing == nil
+        case .stable: context.isPaused && usesConsumerProtocol && !member.ownsNothing(in: protocolName)
+        case .empty: false
+        }
+    }
+}
+
+extension ConsumerGroup {
+    fileprivate func explained(_ context: GroupContext) -> GroupExplanation {
+        let awaited = context.isPaused ? Set(owners.values.flatMap(\.values)) : []
+        return GroupExplanation(
+            type: "consumer", state: stateName, isPaused: context.isPaused, ownsNothing: ownsNothing,
+            events: history.events,
+            members: sortedMembers.map { member in
+                GroupExplanation.Member(
+                    id: member.id, heartbeatAge: history.heartbeatAge(of: member.id, moment: context.moment),
+                    sessionTimeout: sessionTimeout(of: member, context: context),
+                    isAwaited: awaited.contains(member.id))
+            })
+    }
+}

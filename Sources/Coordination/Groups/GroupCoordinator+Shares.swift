@@ -1,0 +1,238 @@
+// Share groups in the group coordinator (KIP-932): heartbeats, descriptions, and changes to the share-partition state
+// that the share coordinator stores.
+//
+// A group is never converted to or from a share group, even when empty. A state change first records its intent, then
+// calls the share coordinator, then records completion, so a new coordinator can resume unfinished changes.
+
+package import Basics
+import ClusterImage
+package import CoordinatorKit
+package import KafkaProtocol
+
+extension GroupRecord {
+    /// The ID of the share group of the record, and whether the record is a tombstone.
+    var shareGroup: (id: String, isTombstone: Bool)? {
+        switch self {
+        case .shareGroup(let key, let value): (key.groupId, value == nil)
+        case .shareMember(let key, let value): (key.groupId, value == nil)
+        case .shareTarget(let key, let value): (key.groupId, value == nil)
+        case .shareMemberTarget(let key, let value): (key.groupId, value == nil)
+        case .shareMemberCurrent(let key, let value): (key.groupId, value == nil)
+        case .sharePartitions(let key, let value): (key.groupId, value == nil)
+        default: nil
+        }
+    }
+}
+
+extension GroupCoordinator {
+    mutating func replayShare(_ record: GroupRecord) {
+        guard let (groupId, isTombstone) = record.shareGroup else { return }
+        if isTombstone, share[groupId] == nil { return }
+        streams[groupId] = nil
+        share[groupId, default: ShareGroup(id: groupId)].replay(record)
+        if share[groupId]?.isDeleted ?? false { share[groupId] = nil }
+    }
+
+    // MARK: Members
+
+    /// Handles a ShareGroupHeartbeat request. The first one creates the group. The reply may ask for an initialization,
+    /// whose result `endShareInitialization` handles.
+    package mutating func shareGroupHeartbeat(
+        _ request: ShareGroupHeartbeatRequest, client: GroupClient, token: ReplyToken<ShareHeartbeatReply>,
+        moment: Moment
+    ) -> GroupResult {
+        var result = GroupResult()
+        do throws(GroupError) {
+            if let error = ShareGroup.requestError(for: request, settings: settings) { throw error }
+            let groupId = request.groupId
+            let known = share[groupId]
+            try checkShareGroup(groupId, mayBeNew: request.memberEpoch == ShareGroupMember.joining)
+            var group = known ?? ShareGroup(id: groupId)
+            let count = result.records.count
+            // Remove the group from the dictionary, or each mutation would trigger a copy-on-write.
+            share[groupId] = nil
+            defer {
+                if known != nil || result.records.count > count { share[groupId] = group }
+                if result.records.count > count { sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId) }
+                handleGroupChange(groupId)
+            }
+            let (response, initialization) = try group.heartbeat(
+                request, client: client, context: context(moment), result: &result)
+            if result.records.count > count {
+                committedView.savePrevious(groupId, group: known.map { .share($0.withoutTimers) } ?? .missing)
+            }
+            result.respond(token, reply: ShareHeartbeatReply(response: response, initialization: initialization))
+        } catch {
+            let response = ShareGroupHeartbeatResponse {
+                $0.errorCode = error.code
+                $0.errorMessage = error.message
+            }
+            result.respond(token, reply: ShareHeartbeatReply(response: response))
+        }
+        return result
+    }
+
+    private func checkShareGroup(_ groupId: String, mayBeNew: Bool) throws(GroupError) {
+        guard share[groupId] == nil else { return }
+        guard !exists(groupId) else { throw .wrongGroupType(groupId, than: "share") }
+        guard mayBeNew else { throw GroupError(.groupIdNotFound, message: "Share group \(groupId) not found.") }
+        guard hasCapacity else { throw GroupError(.coordinatorNotAvailable) }
+    }
+
+    /// Changes a share group, and keeps its previous state if that writes records.
+    mutating func changeShare(
+        _ groupId: String, result: inout GroupResult, change: (inout ShareGroup, inout GroupResult) -> Void
+    ) {
+        guard let before = share[groupId] else { return }
+        let count = result.records.count
+        var group = before
+        change(&group, &result)
+        share[groupId] = group.isDeleted ? nil : group
+        sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId)
+        if result.records.count > count { committedView.savePrevious(groupId, group: .share(before.withoutTimers)) }
+        handleGroupChange(groupId)
+        result.endPart()
+    }
+
+    mutating func shareTopicsChanged(_ changes: TopicChanges, result: inout GroupResult, moment: Moment) {
+        let image = image
+        for groupId in sharesByTopic.groups(of: changes.names) {
+            changeShare(groupId, result: &result) { $0.topicsChanged(changes, image: image, result: &$1) }
+        }
+    }
+
+    /// Lets the next heartbeat make another assignment.
+    mutating func reassignShare(_ groupId: String, result: inout GroupResult) {
+        changeShare(groupId, result: &result) {
+            if !$0.isEmpty { $0.emitEpoch($0.nextEpoch, hash: $0.metadataHash, result: &$1) }
+        }
+    }
+
+    // MARK: Description
+
+    /// Handles one group of a ShareGroupDescribe request. Only committed state is described.
+    package mutating func describeShareGroup(
+        _ groupId: String, token: ReplyToken<ShareGroupDescribeResponse.DescribedGroup>, moment: Moment
+    ) -> GroupResult {
+        let described: ShareGroupDescribeResponse.DescribedGroup =
+            switch committedGroup(groupId) {
+            case _ where groupId.isEmpty: .init(groupId, code: .invalidGroupId)
+            case .share(let group): group.described(context(moment))
+            case let other: other.notFound(groupId, as: "share")
+            }
+        return .responding(token, reply: described, isImmediate: true)
+    }
+
+    /// Returns a share group's initialized partitions. The result is empty for other group types.
+    package func sharePartitions(of groupId: String, token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
+        .responding(
+            token, reply: (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() },
+            isImmediate: true)
+    }
+
+    // MARK: Share-partition state
+
+    /// Completes an initialization. `done` holds the initialized partitions. `conflictingEpoch` is the highest epoch of
+    /// existing state that rejected reinitialization.
+    package mutating func endShareInitialization(
+        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], conflictingEpoch: Int32?,
+        token: ReplyToken<ShareChange>,
+        moment: Moment
+    ) -> GroupResult {
+        var result = GroupResult()
+        let context = context(moment)
+        var isKnown = false
+        changeShare(initialization.groupId, result: &result) { group, result in
+            if let conflictingEpoch { group.raiseEpoch(above: conflictingEpoch, result: &result) }
+            isKnown = group.endInitialization(initialization, done: done, context: context, result: &result)
+        }
+        result.respond(token, reply: ShareChange(code: isKnown ? .none : .coordinatorLoadInProgress))
+        return result
+    }
+
+    /// Sets the start offsets of an empty share group, creating the group if necessary. The caller has validated the
+    /// partitions.
+    package mutating func alterShareOffsets(
+        _ groupId: String, starts: [Uuid: [Int32: Int64?]], token: ReplyToken<ShareChange>, moment: Moment
+    ) -> GroupResult {
+        if let code = shareChangeError(groupId, mayBeNew: true, moment: moment) {
+            return .responding(token, reply: ShareChange(code: code))
+        }
+        guard !starts.isEmpty else { return .responding(token, reply: ShareChange(code: .none)) }
+        if share[groupId] == nil {
+            committedView.savePrevious(groupId, group: .missing)
+            share[groupId] = ShareGroup(id: groupId)
+        }
+        var result = GroupResult()
+        let context = context(moment)
+        var initialization: ShareInitialization?
+        changeShare(groupId, result: &result) { initialization = $0.alter(starts, context: context, result: &$1) }
+        result.respond(token, reply: ShareChange(code: .none, initialization: initialization))
+        return result
+    }
+
+    /// Begins to delete the states of `topics`, or of all topics, of a group without members. The reply has the
+    /// partitions.
+    package mutating func beginShareDeletion(
+        _ groupId: String, topics: Set<Uuid>?, token: ReplyToken<GroupDeletion>, moment: Moment
+    ) -> GroupResult {
+        if let code = shareChangeError(groupId, mayBeNew: false, moment: moment) {
+            return .responding(token, reply: .finished(code))
+        }
+        var result = GroupResult()
+        let context = context(moment)
+        var gone: [Uuid: Set<Int32>] = [:]
+        changeShare(groupId, result: &result) { gone = $0.beginDeletion(of: topics, context: context, result: &$1) }
+        result.respond(token, reply: .needsDeletionOfStates(gone))
+        return result
+    }
+
+    /// Handles the end of a deletion. Of `topics`, those in `done` have no states any more.
+    package mutating func endShareDeletion(
+        _ groupId: String, topics: Set<Uuid>, done: Set<Uuid>, token: ReplyToken<ShareChange>, moment: Moment
+    ) -> GroupResult {
+        var result = GroupResult()
+        changeShare(groupId, result: &result) { $0.endDeletion(of: topics, done: done, result: &$1) }
+        result.respond(token, reply: ShareChange(code: .none))
+        return result
+    }
+
+    private func shareChangeError(_ groupId: String, mayBeNew: Bool, moment: Moment) -> ErrorCode? {
+        if let group = share[groupId] {
+            guard group.isEmpty else { return .nonEmptyGroup }
+            // Make the client retry, because the share coordinator calls of two concurrent changes could be reordered.
+            return group.hasPendingStateChanges(context(moment)) ? .coordinatorLoadInProgress : nil
+        }
+        guard mayBeNew, !exists(groupId) else { return .groupIdNotFound }
+        return hasCapacity ? nil : .coordinatorNotAvailable
+    }
+
+    mutating func removeEmptyShareGroup(_ groupId: String, result: inout GroupResult) {
+        changeShare(groupId, result: &result) { if $0.isEmpty { $0.delete(&$1) } }
+    }
+}
+
+package struct ShareHeartbeatReply: Sendable {
+    package var response: ShareGroupHeartbeatResponse
+    /// Share-partition state to initialize after the response is sent.
+    package var initialization: ShareInitialization?
+}
+
+/// The result of a change of a share group.
+package struct ShareChange: Equatable, Sendable {
+    package var code: ErrorCode
+    /// Share-partition state that the share coordinator must initialize.
+    package var initialization: ShareInitialization?
+
+    package init(code: ErrorCode, initialization: ShareInitialization? = nil) {
+        self.code = code
+        self.initialization = initialization
+    }
+}
+
+/// The result of a deletion of a group, or of topics of a share group.
+package enum GroupDeletion: Equatable, Sendable {
+    case finished(ErrorCode)
+    /// The share coordinator has to delete the states of these partitions first.
+    case needsDeletionOfStates([Uuid: Set<Int32>])
+}

@@ -1,0 +1,79 @@
+// Records member events in the history of classic and consumer groups. Reasons are for operators; programs should use
+// the event kind.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension ConsumerGroup {
+    /// Records a heartbeat. The rebalance ends when all members have their target assignments.
+    mutating func recordHeartbeat(_ memberId: String, context: GroupContext) {
+        history.recordHeartbeat(memberId, moment: context.moment)
+        guard history.isRebalancing, targetEpoch == epoch, members[memberId]?.isReconciled(to: epoch) ?? false,
+            members.values.allSatisfy({
+                $0.epoch == ConsumerGroupMember.leavingTemporarily || $0.isReconciled(to: epoch)
+            })
+        else { return }
+        history.recordRebalanceEnd("epoch \(epoch) with \(members.count) members", moment: context.moment)
+    }
+
+    /// Records a new member, or a changed subscription.
+    mutating func recordMemberChange(
+        _ member: ConsumerGroupMember, before: ConsumerGroupMember, replaced: ConsumerGroupMember?,
+        context: GroupContext
+    ) {
+        if let replaced {
+            let reason = "it replaces the static member \(replaced.id)"
+            return history.record(.memberJoined, member: member.id, reason: reason, moment: context.moment)
+        }
+        guard members[member.id] != nil else {
+            let kind = member.usesClassicProtocol ? "classic" : "consumer"
+            let reason = "client \(member.clientId) at \(member.clientHost), with the \(kind) protocol"
+            return history.record(.memberJoined, member: member.id, reason: reason, moment: context.moment)
+        }
+        guard member.topics != before.topics || member.pattern != before.pattern else { return }
+        let pattern = member.pattern.isEmpty ? [] : ["the expression \(member.pattern)"]
+        let topics = (member.topics.prefix(20) + pattern).joined(separator: ", ")
+        history.record(.subscriptionChanged, member: member.id, reason: "it reads \(topics)", moment: context.moment)
+    }
+
+    /// Records that a member is fenced after a timeout.
+    mutating func recordLeave(of member: ConsumerGroupMember, kind: MemberTimers.Kind, context: GroupContext) {
+        let reason =
+            switch kind {
+            case .session:
+                "it sent no heartbeat for its session timeout of "
+                    + "\(sessionTimeout(of: member, context: context).wholeMilliseconds) ms"
+            case .rebalance:
+                "it did not revoke partitions within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
+            case .join: "it did not join the rebalance within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
+            case .sync: "it sent no SyncGroup within its rebalance timeout of \(member.rebalanceTimeoutMs) ms"
+            case .firstJoin: "it did not join with the member id from the first response"
+            }
+        history.record(.memberFenced, member: member.id, reason: reason, moment: context.moment)
+    }
+}
+
+extension ClassicGroup {
+    mutating func recordJoin(of member: ClassicMember, reason: String?, moment: Moment) {
+        history.recordHeartbeat(member.id, moment: moment)
+        let given = reason.flatMap { $0.isEmpty ? nil : ": \($0)" } ?? ""
+        history.record(
+            .memberJoined, member: member.id, reason: "client \(member.clientId) at \(member.clientHost)\(given)",
+            moment: moment)
+    }
+
+    /// Records the changed subscription of a member that rejoins.
+    mutating func recordChange(of memberId: String, request: JoinGroupRequest, moment: Moment) {
+        guard usesConsumerProtocol, let member = members[memberId] else { return }
+        let before = member.protocols.first.flatMap { ConsumerProtocol.topics($0.metadata) }
+        let after = request.protocols.first.flatMap { ConsumerProtocol.topics($0.metadata) }
+        guard let before, let after, Set(before) != Set(after) else { return }
+        let topics = after.sorted().prefix(20).joined(separator: ", ")
+        history.record(.subscriptionChanged, member: memberId, reason: "it reads \(topics)", moment: moment)
+    }
+
+    mutating func recordLeave(of memberId: String, reason: String, moment: Moment) {
+        history.record(.memberFenced, member: memberId, reason: reason, moment: moment)
+    }
+}

@@ -1,0 +1,166 @@
+// Recent events of a group with their reasons, and the last heartbeat of each member, for operators.
+//
+// The history is in memory only and starts empty with each coordinator; no decision depends on it. It stays when a
+// group changes its kind. The number of events and the length of a reason are limited, since clients write some of the
+// reasons.
+
+package import Basics
+import CoordinatorKit
+
+/// An event in the history of a group.
+package struct GroupEvent: Hashable, Sendable {
+    package enum Kind: String, Sendable {
+        case memberJoined = "member-joined"
+        case memberLeft = "member-left"
+        /// The coordinator has removed the member.
+        case memberFenced = "member-fenced"
+        case subscriptionChanged = "subscription-changed"
+        case topicsChanged = "topics-changed"
+        case rebalanceBegan = "rebalance-began"
+        case rebalanceEnded = "rebalance-ended"
+        case migrated = "migrated"
+        case offsetsSet = "offsets-set"
+        case offsetsExpired = "offsets-expired"
+        case paused = "paused"
+        case resumed = "resumed"
+        /// The topics of a streams group do not fit its topology.
+        case notReady = "not-ready"
+        case shutdownRequested = "shutdown-requested"
+    }
+
+    /// Events are numbered consecutively.
+    package var number: UInt64
+    package var time: Timestamp
+    package var kind: Kind
+    /// The ID of the member; empty for an event of the whole group.
+    package var member: String
+    package var reason: String
+}
+
+/// The last events of a group.
+package struct GroupHistory: Sendable {
+    package static let maxEvents = 64
+    /// The maximum size in bytes of a reason; longer ones are cut off.
+    static let maxReasonBytes = 240
+
+    package private(set) var events: [GroupEvent] = []
+    private var count: UInt64 = 0
+    private var rebalanceSince: Instant?
+    /// When members started consuming their current topics, as far as this coordinator knows. Kept when the last member
+    /// leaves, so a crash-looping group is treated as continuously present.
+    package private(set) var readingSince: Timestamp?
+    /// The topics that an empty group's last members subscribed to. Members that failed before their first commit leave
+    /// no other trace.
+    package private(set) var formerTopics: Set<String> = []
+    private var lastHeartbeats: [String: Instant] = [:]
+
+    package init() {}
+
+    // MARK: Events
+
+    mutating func record(_ kind: GroupEvent.Kind, member: String = "", reason: String, moment: Moment) {
+        if kind == .subscriptionChanged || kind == .memberJoined && readingSince == nil {
+            readingSince = moment.wallClock
+        }
+        let reason = GroupHistory.bounded(reason)
+        guard kind != .offsetsSet || !repeatsOffsets(reason, moment: moment) else {
+            events[events.count - 1].time = moment.wallClock
+            return
+        }
+        count += 1
+        if events.count == GroupHistory.maxEvents { events.removeFirst() }
+        events.append(
+            GroupEvent(number: count, time: moment.wallClock, kind: kind, member: member, reason: reason))
+    }
+
+    /// Whether this offset event repeats the previous one. A non-member may commit continuously, so only its first and
+    /// last commits are kept; otherwise they would displace all other events.
+    private func repeatsOffsets(_ reason: String, moment: Moment) -> Bool {
+        let alike = events.suffix(2).reversed().prefix { $0.kind == .offsetsSet && $0.reason == reason }
+        guard let last = alike.first else { return false }
+        return alike.count == 2 || moment.wallClock.milliseconds - last.time.milliseconds < 10_000
+    }
+
+    /// Records that a rebalance begins, unless one is in progress.
+    mutating func recordRebalanceStart(_ reason: String, moment: Moment) {
+        guard rebalanceSince == nil else { return }
+        rebalanceSince = moment.now
+        record(.rebalanceBegan, reason: reason, moment: moment)
+    }
+
+    var isRebalancing: Bool { rebalanceSince != nil }
+
+    mutating func recordRebalanceEnd(_ result: String, moment: Moment) {
+        guard let since = rebalanceSince else { return }
+        rebalanceSince = nil
+        record(.rebalanceEnded, reason: "\(result), after \((moment.now - since).wholeMilliseconds) ms", moment: moment)
+    }
+
+    /// Returns `text` as one line of limited length.
+    private static func bounded(_ text: String) -> String {
+        let isPlain = text.utf8.count <= maxReasonBytes && text.utf8.allSatisfy { $0 >= 32 }
+        if isPlain { return text }
+        var line = ""
+        for scalar in text.unicodeScalars {
+            guard line.utf8.count + 4 <= maxReasonBytes else { break }
+            line.unicodeScalars.append(scalar.value < 32 ? " " : scalar)
+        }
+        return line
+    }
+
+    // MARK: Members
+
+    /// Records the subscribed topics when the last member leaves.
+    mutating func recordLastSubscription(of topics: Set<String>) { formerTopics = topics }
+
+    /// Records that the offsets of `topic` were deleted, so the group is no longer expected to consume it.
+    mutating func recordDeletion(of topic: String) { formerTopics.remove(topic) }
+
+    /// Records that the group has members since before this coordinator loaded it.
+    mutating func recordLoadedMembers(_ moment: Moment) { readingSince = readingSince ?? moment.wallClock }
+
+    mutating func recordHeartbeat(_ memberId: String, moment: Moment) { recordHeartbeat(memberId, at: moment.now) }
+
+    mutating func recordHeartbeat(_ memberId: String, at instant: Instant) {
+        lastHeartbeats[memberId] = max(instant, lastHeartbeats[memberId] ?? instant)
+    }
+
+    mutating func forget(_ memberId: String) { lastHeartbeats[memberId] = nil }
+
+    /// The time since the last heartbeat of the member; nil if there was none.
+    func heartbeatAge(of memberId: String, moment: Moment) -> Duration? {
+        lastHeartbeats[memberId].map { moment.now - $0 }
+    }
+}
+
+/// The state and history of a group, for operators.
+package struct GroupExplanation: Hashable, Sendable {
+    static let maxProgress = 2000
+
+    package struct Member: Hashable, Sendable {
+        package var id: String
+        /// The time since its last heartbeat, or since this coordinator has loaded the group.
+        package var heartbeatAge: Duration?
+        package var sessionTimeout: Duration
+        /// Whether the group waits for it: to join a rebalance, or to revoke its partitions during a pause.
+        package var isAwaited = false
+    }
+
+    /// Why a streams application is not running, and how to fix it.
+    package struct Problem: Hashable, Sendable {
+        package var reason: String
+        package var remedy: String
+    }
+
+    package var type: String
+    package var state: String
+    package var isPaused: Bool
+    /// Whether no member owns a partition or has yet to revoke one.
+    package var ownsNothing: Bool
+    package var events: [GroupEvent]
+    package var members: [Member]
+    /// The time since each partition's committed offset last changed or, for topics without commits, since members
+    /// started consuming.
+    package var progress: [TopicPartition: Duration] = [:]
+    package var problem: Problem?
+}

@@ -1,0 +1,143 @@
+// Committed offsets by group, topic and partition, and the pending offsets of open transactions.
+//
+// Of two offsets for one partition, the one later in the log wins, even if the earlier one belongs to a transaction
+// that commits later. Each offset therefore stores its position in replay order.
+
+package import Basics
+import KafkaProtocol
+
+/// The committed offset of a group for a partition.
+package struct CommittedOffset: Hashable, Sendable {
+    package var offset: Int64
+    package var leaderEpoch: Int32
+    package var metadata: String
+    package var commitTime: Timestamp
+    /// When the group first committed this offset: later commits of the same one are no progress.
+    package fileprivate(set) var progressTime: Timestamp
+    /// When the offset expires. Only old clients can set this.
+    package var expireTime: Timestamp?
+    package var topicId: Uuid
+    var order: UInt64
+
+    init(_ value: OffsetCommitValue, order: UInt64) {
+        offset = value.offset
+        leaderEpoch = value.leaderEpoch
+        metadata = value.metadata
+        commitTime = Timestamp(milliseconds: value.commitTimestamp)
+        // The log may contain any timestamp. Clamp it so that computing its age cannot overflow.
+        progressTime = max(commitTime, Timestamp(milliseconds: 0))
+        expireTime = value.expireTimestamp < 0 ? nil : Timestamp(milliseconds: value.expireTimestamp)
+        topicId = value.topicId
+        self.order = order
+    }
+
+    /// Takes the place of the former offset of the partition.
+    fileprivate func replace(_ former: inout CommittedOffset?) {
+        let progressTime = former?.offset == offset ? former?.progressTime : nil
+        former = self
+        if let progressTime { former?.progressTime = progressTime }
+    }
+}
+
+/// The offsets of the groups of one coordinator.
+package struct OffsetStore: Sendable {
+    package typealias ByTopic = [String: [Int32: CommittedOffset]]
+
+    private var committed: [String: ByTopic] = [:]
+    /// By producer ID, then by group. A group stays until the end of the transaction, although its offsets may be
+    /// deleted before.
+    private var pending: [Int64: [String: ByTopic]] = [:]
+    /// The producer IDs by group: `openTransactions[group]` contains `id` exactly if `pending[id][group] != nil`.
+    private var openTransactions: [String: Set<Int64>] = [:]
+    private var nextOrder: UInt64 = 0
+
+    package init() {}
+
+    // MARK: Reading
+
+    package subscript(group: String) -> ByTopic { committed[group] ?? [:] }
+
+    package func offset(_ group: String, topic: String, partition: Int32) -> CommittedOffset? {
+        committed[group]?[topic]?[partition]
+    }
+
+    /// Whether an open transaction may change the offset.
+    package func isPending(_ group: String, topic: String, partition: Int32) -> Bool {
+        openTransactions[group]?.contains { pending[$0]?[group]?[topic]?[partition] != nil } ?? false
+    }
+
+    package func hasOpenTransactions(_ group: String) -> Bool { openTransactions[group] != nil }
+
+    package var isEmpty: Bool { committed.isEmpty && openTransactions.isEmpty }
+
+    /// Groups with offsets, or with offsets of an open transaction.
+    package var groups: Set<String> { Set(committed.keys).union(openTransactions.keys) }
+
+    /// All partitions of `group` with an offset, or with an offset of an open transaction.
+    package func partitions(of group: String) -> [TopicPartition] {
+        var found: Set<TopicPartition> = []
+        let open = (openTransactions[group] ?? []).map { pending[$0]?[group] ?? [:] }
+        for byTopic in [self[group]] + open {
+            for (topic, partitions) in byTopic {
+                for partition in partitions.keys { found.insert(TopicPartition(topic, partition)) }
+            }
+        }
+        return found.sorted()
+    }
+
+    /// The offsets of the open transaction of `producerId`.
+    func partitions(ofTransaction producerId: Int64) -> [(group: String, partition: TopicPartition)] {
+        (pending[producerId] ?? [:]).sorted { $0.key < $1.key }.flatMap { group, topics in
+            topics.flatMap { topic, partitions in partitions.keys.map { (group, TopicPartition(topic, $0)) } }
+        }
+    }
+
+    // MARK: Replay
+
+    mutating func put(_ key: OffsetCommitKey, value: OffsetCommitValue, transaction producerId: Int64?) {
+        nextOrder += 1
+        let offset = CommittedOffset(value, order: nextOrder)
+        guard let producerId else {
+            offset.replace(&committed[key.group, default: [:]][key.topic, default: [:]][key.partition])
+            return
+        }
+        pending[producerId, default: [:]][key.group, default: [:]][key.topic, default: [:]][key.partition] = offset
+        openTransactions[key.group, default: []].insert(producerId)
+    }
+
+    mutating func remove(_ key: OffsetCommitKey) {
+        committed.remove(key)
+        for producerId in openTransactions[key.group] ?? [] {
+            pending[producerId]?[key.group]?[key.topic]?[key.partition] = nil
+        }
+    }
+
+    /// Ends the transaction of `producerId`. On commit, its offsets are applied unless the log has later ones.
+    mutating func endTransaction(of producerId: Int64, isCommitted: Bool) {
+        guard let groups = pending.removeValue(forKey: producerId) else { return }
+        for (group, topics) in groups {
+            if isCommitted { commit(topics, of: group) }
+            let removed = openTransactions[group]?.remove(producerId)
+            precondition(removed != nil, "a group knows each transaction that has offsets of it")
+            if openTransactions[group]?.isEmpty ?? false { openTransactions[group] = nil }
+        }
+    }
+
+    private mutating func commit(_ topics: ByTopic, of group: String) {
+        for (topic, partitions) in topics {
+            for (partition, offset) in partitions {
+                if let known = committed[group]?[topic]?[partition], known.order > offset.order { continue }
+                offset.replace(&committed[group, default: [:]][topic, default: [:]][partition])
+            }
+        }
+    }
+}
+
+extension [String: OffsetStore.ByTopic] {
+    /// Removes an offset, and the dictionaries that are empty then.
+    fileprivate mutating func remove(_ key: OffsetCommitKey) {
+        self[key.group]?[key.topic]?[key.partition] = nil
+        if self[key.group]?[key.topic]?.isEmpty ?? false { self[key.group]?[key.topic] = nil }
+        if self[key.group]?.isEmpty ?? false { self[key.group] = nil }
+    }
+}

@@ -1,0 +1,66 @@
+// The records of a share group, in Kafka's order.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension ShareGroup {
+    /// Adds a record to the result, and applies it immediately.
+    mutating func emit(_ record: GroupRecord, result: inout GroupResult) {
+        replay(record)
+        result.records.append(record)
+    }
+
+    mutating func emitMember(_ member: ShareGroupMember, result: inout GroupResult) {
+        emit(.shareMember(.init(id, memberId: member.id), member.metadata), result: &result)
+    }
+
+    mutating func emitCurrent(_ member: ShareGroupMember, result: inout GroupResult) {
+        emit(.shareMemberCurrent(.init(id, memberId: member.id), member.current), result: &result)
+    }
+
+    mutating func emitTarget(_ memberId: String, target: TopicAssignment, result: inout GroupResult) {
+        let value = ShareGroupTargetAssignmentMemberValue { $0.topicPartitions = target.listed() }
+        emit(.shareMemberTarget(.init(id, memberId: memberId), value), result: &result)
+    }
+
+    mutating func emitTargetEpoch(_ epoch: Int32, timestamp: Int64, result: inout GroupResult) {
+        let value = ShareGroupTargetAssignmentMetadataValue {
+            $0.assignmentEpoch = epoch
+            $0.assignmentTimestamp = timestamp
+        }
+        emit(.shareTarget(ShareGroupTargetAssignmentMetadataKey { $0.groupId = id }, value), result: &result)
+    }
+
+    mutating func emitEpoch(_ epoch: Int32, hash: Int64, result: inout GroupResult) {
+        precondition(epoch > self.epoch || self.epoch == .max, "the epoch of a group only rises")
+        let value = ShareGroupMetadataValue {
+            $0.epoch = epoch
+            $0.metadataHash = hash
+        }
+        emit(.shareGroup(ShareGroupMetadataKey { $0.groupId = id }, value), result: &result)
+    }
+
+    mutating func emitPartitions(_ partitions: ShareGroupPartitions, result: inout GroupResult) {
+        guard partitions != self.partitions else { return }
+        emit(
+            .sharePartitions(ShareGroupStatePartitionMetadataKey { $0.groupId = id }, partitions.record),
+            result: &result)
+    }
+
+    /// Writes the tombstones of a member. The caller bumps the group epoch.
+    mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
+        emit(.shareMemberCurrent(.init(id, memberId: memberId), nil), result: &result)
+        emit(.shareMemberTarget(.init(id, memberId: memberId), nil), result: &result)
+        emit(.shareMember(.init(id, memberId: memberId), nil), result: &result)
+    }
+
+    /// Writes the tombstones of a group without members.
+    mutating func delete(_ result: inout GroupResult) {
+        emit(.shareTarget(ShareGroupTargetAssignmentMetadataKey { $0.groupId = id }, nil), result: &result)
+        if !partitions.isEmpty {
+            emit(.sharePartitions(ShareGroupStatePartitionMetadataKey { $0.groupId = id }, nil), result: &result)
+        }
+        emit(.shareGroup(ShareGroupMetadataKey { $0.groupId = id }, nil), result: &result)
+    }
+}

@@ -1,0 +1,179 @@
+// A share group's epoch, target assignment and share-partition initialization.
+//
+// The epoch increases when members, subscriptions or topics change, and when partitions are initialized. A heartbeat
+// computes the new target assignment once the assignment interval has passed.
+
+import Basics
+import ClusterImage
+import Configuration
+import CoordinatorKit
+
+extension ShareGroup {
+    /// The next epoch. Only a corrupt record can have the greatest epoch.
+    var nextEpoch: Int32 { epoch == .max ? .max : max(epoch, 0) + 1 }
+
+    /// Handles a new metadata image with these changes. Forgets the states of deleted topics.
+    mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage, result: inout GroupResult) {
+        if changes.names.contains(where: { subscribedTopics[$0] != nil }) { refreshAt = nil }
+        if !changes.names.isEmpty { removeDeletedTopics(image, result: &result) }
+    }
+
+    /// Forgets the states of deleted topics. The share coordinator deletes them itself.
+    mutating func removeDeletedTopics(_ image: ClusterImage, result: inout GroupResult) {
+        guard !partitions.isEmpty else { return }
+        var rest = partitions
+        for topicId in partitions.topicIds where image.topics[topicId] == nil { rest.remove(topicId) }
+        emitPartitions(rest, result: &result)
+    }
+
+    /// Bumps the epoch if something has changed that the assignment depends on.
+    mutating func refresh(hasNewTopics: Bool, context: GroupContext, result: inout GroupResult) {
+        let bumps = hasNewTopics || targetEpoch >= epoch && mustCompareTargets && hasUnassignedPartitions
+        if targetEpoch >= epoch { mustCompareTargets = false }
+        guard bumps || refreshAt.map({ $0 <= context.moment.now }) ?? true else { return }
+        let hash = SubscriptionHash.of(subscribedTopics.keys, in: context.image)
+        if bumps || hash != metadataHash {
+            if !bumps {
+                history.record(.topicsChanged, reason: "subscribed topics have changed", moment: context.moment)
+            }
+            emitEpoch(nextEpoch, hash: hash, result: &result)
+        }
+        refreshAt = context.moment.now + ConsumerGroup.topicRefreshInterval
+    }
+
+    /// Whether partitions have been initialized since the last assignment.
+    private var hasUnassignedPartitions: Bool {
+        let assigned = targets.values.reduce(into: [Uuid: Set<Int32>]()) { all, target in
+            for (topic, partitions) in target { all[topic, default: []].formUnion(partitions) }
+        }
+        return partitions.initialized.contains { id, topic in
+            subscribedTopics[topic.name] != nil && !topic.partitions.isSubset(of: assigned[id] ?? [])
+        }
+    }
+
+    /// Computes a target assignment for the group epoch if there is none and the assignment interval has passed.
+    mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) {
+        let interval = context.settings.share.assignmentInterval
+        guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval: interval) else { return }
+        let topics = partitions.initialized.filter {
+            subscribedTopics[$0.value.name] != nil && context.image.topics[$0.key] != nil
+        }
+        let members = sortedMembers.map { member in
+            SimpleAssignment.Member(
+                id: member.id, topics: Set(topics.filter { member.topics.sortedContains($0.value.name) }.keys),
+                current: targets[member.id] ?? [:])
+        }
+        let numbers = topics.mapValues { $0.partitions.sorted() }
+        // With a single active consumer, standby members are assigned all partitions, so partition leaders can fail
+        // over to them immediately.
+        let assignments =
+            context.image.hasSingleActive(id)
+            ? members.map { member in numbers.filter { member.topics.contains($0.key) } }
+            : SimpleAssignment.assign(numbers, to: members)
+        for (member, target) in zip(members, assignments) where targets[member.id] != target {
+            emitTarget(member.id, target: target, result: &result)
+        }
+        // An empty assignment disrupts no member, so the next one need not wait.
+        emitTargetEpoch(epoch, timestamp: topics.isEmpty ? 0 : context.moment.wallClock.milliseconds, result: &result)
+    }
+
+    /// Gives a member its target assignment. Returns whether its partitions have changed.
+    mutating func assign(_ memberId: String, hasNewTopics: Bool, result: inout GroupResult) -> Bool {
+        guard var member = members[memberId], hasNewTopics || member.epoch != targetEpoch else { return false }
+        let before = member
+        // The last target may have topics that the member no longer reads.
+        member.assigned = (targets[memberId] ?? [:]).filter { id, _ in
+            partitions.initialized[id].map { member.topics.sortedContains($0.name) } ?? false
+        }
+        if member.epoch != targetEpoch {
+            member.previousEpoch = member.epoch
+            member.epoch = targetEpoch
+        }
+        if member != before { emitCurrent(member, result: &result) }
+        return member.assigned != before.assigned
+    }
+
+    // MARK: Share-partition state
+
+    /// Marks subscribed partitions without state as initializing, and returns the request for the share coordinator.
+    mutating func initializeMissingPartitions(_ context: GroupContext, result: inout GroupResult)
+        -> ShareInitialization?
+    {
+        if !attempts.isEmpty {
+            attempts = attempts.mapValues { $0.filter { isInProgress($0.value, context: context) } }.filter {
+                !$0.value.isEmpty
+            }
+        }
+        var next = partitions
+        var starts: [Uuid: [Int32: Int64?]] = [:]
+        for name in subscribedTopics.keys.sorted() {
+            guard let topic = context.image.topic(named: name) else { continue }
+            let begun = next.markInitializing(topic, besides: Set((attempts[topic.id] ?? [:]).keys))
+            guard !begun.isEmpty else { continue }
+            starts[topic.id] = begun
+            beginAttempt(topic.id, partitions: begun.keys, epoch: epoch, moment: context.moment)
+        }
+        emitPartitions(next, result: &result)
+        return starts.isEmpty ? nil : ShareInitialization(groupId: id, epoch: epoch, starts: starts)
+    }
+
+    private func isInProgress(_ attempt: StateAttempt, context: GroupContext) -> Bool {
+        attempt.since + context.settings.shareInitializeRetryInterval > context.moment.now
+    }
+
+    /// Whether a state initialization or deletion is in progress.
+    func hasPendingStateChanges(_ context: GroupContext) -> Bool {
+        attempts.values.contains { $0.values.contains { isInProgress($0, context: context) } }
+    }
+
+    /// Temporarily prevents heartbeats from initializing these partitions.
+    mutating func beginAttempt(_ topicId: Uuid, partitions: some Sequence<Int32>, epoch: Int32?, moment: Moment) {
+        for partition in partitions {
+            attempts[topicId, default: [:]][partition] = StateAttempt(epoch: epoch, since: moment.now)
+        }
+    }
+
+    /// Completes an initialization. `done` holds the partitions that succeeded; the next heartbeat retries the rest.
+    ///
+    /// Returns false if the attempt is unknown because the coordinator has reloaded its log or started another attempt.
+    /// The state may then be initialized again and must not be used before that.
+    mutating func endInitialization(
+        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], context: GroupContext,
+        result: inout GroupResult
+    ) -> Bool {
+        var done = done
+        var isKnown = true
+        for (id, starts) in initialization.starts {
+            for partition in starts.keys {
+                if attempts[id]?[partition]?.epoch == initialization.epoch {
+                    attempts[id]?[partition] = nil
+                } else {
+                    done[id]?.remove(partition)
+                    isKnown = false
+                }
+            }
+            if attempts[id]?.isEmpty ?? false { attempts[id] = nil }
+        }
+        var next = partitions
+        next.markInitialized(done)
+        guard next != partitions else { return isKnown }
+        emitPartitions(next, result: &result)
+        guard !members.isEmpty else { return isKnown }
+        // With a target assignment made here, the next heartbeat returns the partitions.
+        refresh(hasNewTopics: false, context: context.forGroup(id), result: &result)
+        updateTarget(context.forGroup(id), result: &result)
+        return isKnown
+    }
+
+    /// Raises the epoch above that of share state left by an earlier group with the same ID.
+    mutating func raiseEpoch(above former: Int32, result: inout GroupResult) {
+        guard former >= epoch, former < .max else { return }
+        emitEpoch(former + 1, hash: metadataHash, result: &result)
+    }
+}
+
+extension ClusterImage {
+    func hasSingleActive(_ groupId: String) -> Bool {
+        configuration(.group, name: groupId)[QueueConfiguration.singleActiveKey].map(isTrue) ?? false
+    }
+}

@@ -1,0 +1,193 @@
+// Validation of StreamsGroupHeartbeat requests. The order of the checks and the messages match Kafka's.
+
+import Basics
+import KafkaProtocol
+
+extension StreamsGroup {
+    /// The maximum size of a record, excluding the strings from the request.
+    private static let recordOverhead = 1024
+    private static let maxIdBytes = 255
+
+    /// Throws if the request is invalid for any group.
+    static func check(_ request: StreamsGroupHeartbeatRequest, client: GroupClient, settings: GroupSettings)
+        throws(GroupError)
+    {
+        try checkLimits(request)
+        let topology = request.topology.map { Topology($0) }
+        try topology?.checkNames()
+        let texts: [(String?, String)] = [
+            (request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
+            (request.rackId, "RackId"),
+        ]
+        if let error = GroupError.firstEmpty(texts) { throw error }
+        if let message = epochError(request) { throw GroupError(.invalidRequest, message: message) }
+        let lists = [request.activeTasks, request.standbyTasks, request.warmupTasks].count { $0 != nil }
+        guard lists == 0 || lists == 3 else {
+            throw GroupError(.invalidRequest, message: "If one task-type is non-null, all must be non-null.")
+        }
+        guard topology == nil || request.memberEpoch == ConsumerGroupMember.joining else {
+            throw GroupError(.invalidRequest, message: "Topology can only be provided when (re-)joining.")
+        }
+        try topology?.validateSubtopologies()
+        try checkSize(topology?.encodedSize(version: 0) ?? 0, of: "topology", request: request, settings: settings)
+    }
+
+    /// Martlet-specific limits. Subtopology IDs are bounded because they are hashed once per task.
+    private static func checkLimits(_ request: StreamsGroupHeartbeatRequest) throws(GroupError) {
+        let tasks = [request.activeTasks, request.standbyTasks, request.warmupTasks].compactMap(\.self).joined()
+        let ids = tasks.map(\.subtopologyId) + (request.topology?.subtopologies ?? []).map(\.subtopologyId)
+        guard ids.allSatisfy({ $0.utf8.count <= maxIdBytes }) else {
+            throw GroupError(
+                .invalidRequest,
+                message: "The id of a subtopology is too long: at most \(maxIdBytes) bytes are possible.")
+        }
+        guard tasks.reduce(0, { $0 + $1.partitions.count }) <= ConfiguredTopology.maxReadPartitions else {
+            throw GroupError(
+                .invalidRequest, message: "A member can report at most \(ConfiguredTopology.maxReadPartitions) tasks.")
+        }
+        // A topology with an older epoch is not compared with the group's, and only its own topics are checked against
+        // ACLs.
+        guard request.topology?.epoch ?? 0 >= 0 else {
+            throw GroupError(.invalidRequest, message: "The topology epoch can't be negative.")
+        }
+    }
+
+    private static func epochError(_ request: StreamsGroupHeartbeatRequest) -> String? {
+        switch request.memberEpoch {
+        case ConsumerGroupMember.joining:
+            if request.rebalanceTimeoutMs == -1 { return "RebalanceTimeoutMs must be provided in first request." }
+            let lists = [
+                (request.activeTasks, "Active"), (request.standbyTasks, "Standby"), (request.warmupTasks, "Warmup"),
+            ]
+            for (list, role) in lists where list?.isEmpty != true {
+                return "\(role)Tasks must be empty when (re-)joining."
+            }
+            return request.topology == nil ? "Topology must be non-null when (re-)joining." : nil
+        case ConsumerGroupMember.leavingTemporarily:
+            return request.instanceId == nil ? "InstanceId can't be null." : nil
+        case ..<ConsumerGroupMember.leavingTemporarily:
+            return "MemberEpoch is \(request.memberEpoch), but must be greater than or equal to -2."
+        default: return nil
+        }
+    }
+
+    /// Throws if a value of `size` bytes does not fit into a record, or the IDs do not fit into its key.
+    static func checkSize(
+        _ size: Int, of subject: String, request: StreamsGroupHeartbeatRequest, settings: GroupSettings
+    ) throws(GroupError) {
+        let ids = [request.groupId.utf8.count, request.memberId.utf8.count]
+        guard ids.allSatisfy({ $0 <= Int16.max }), ids.reduce(size + recordOverhead, +) <= settings.maxRecordBytes
+        else {
+            throw GroupError(
+                .invalidRequest,
+                message: "The \(subject) is too large: it must fit into a record of \(settings.maxRecordBytes) bytes.")
+        }
+    }
+
+    // MARK: The member
+
+    /// Returns the member before the request, and the static member that it replaces.
+    func member(
+        for request: StreamsGroupHeartbeatRequest, owned: Tasks?, settings: GroupSettings
+    ) throws(GroupError) -> (before: StreamsMember, replaced: StreamsMember?) {
+        let memberId = request.memberId
+        guard request.memberEpoch == ConsumerGroupMember.joining else {
+            let known = try knownMember(memberId, instance: request.instanceId)
+            try StreamsGroup.checkEpoch(request.memberEpoch, of: known, owned: owned)
+            return (known, nil)
+        }
+        guard let instance = request.instanceId, let former = staticMembers[instance].flatMap({ members[$0] }) else {
+            guard members[memberId] != nil || members.count < settings.streams.maxSize else {
+                throw .full("streams", maxSize: settings.streams.maxSize)
+            }
+            return (members[memberId] ?? StreamsMember(id: memberId), nil)
+        }
+        // The response to its join was lost, or it was fenced.
+        if former.id == memberId, former.epoch != ConsumerGroupMember.leavingTemporarily { return (former, nil) }
+        guard former.epoch == ConsumerGroupMember.leavingTemporarily else {
+            throw .unreleasedInstance(memberId, instance: instance, owner: former.id)
+        }
+        guard former.id == memberId || members[memberId] == nil else {
+            throw GroupError(
+                .invalidRequest,
+                message: "Member \(memberId) cannot take the instance id \(instance): it is a member already.")
+        }
+        var successor = former
+        successor.id = memberId
+        successor.epoch = 0
+        successor.previousEpoch = 0
+        return (successor, former)
+    }
+
+    /// Returns a member that has joined before. Throws if its instance ID belongs to another one.
+    func knownMember(_ memberId: String, instance: String?) throws(GroupError) -> StreamsMember {
+        if let instance {
+            guard let owner = staticMembers[instance] else { throw .unknownInstance(instance) }
+            guard owner == memberId else { throw .fencedInstance(memberId, instance: instance, by: owner) }
+        }
+        guard let member = members[memberId] else { throw .unknownMember(memberId, groupId: id) }
+        return member
+    }
+
+    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and
+    /// owns only tasks that it has been assigned. It may not have heard yet that one of its standbys has become active.
+    private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
+        guard member.state != .unknown || owned?.isEmpty == true else {
+            throw GroupError(
+                .fencedMemberEpoch,
+                message:
+                    "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
+        }
+        if epoch == member.epoch { return }
+        let ownsAssigned =
+            owned?.allSatisfy { member.assigned[$0.key] == $0.value || member.assigned[$0.key] == .active } ?? false
+        guard epoch < member.epoch, epoch == member.previousEpoch, ownsAssigned else {
+            throw .fencedEpoch(epoch, known: member.epoch, of: "streams")
+        }
+    }
+
+    // MARK: The topology
+
+    /// Returns the topology in effect after the request, resolved against the current topics.
+    func topology(
+        after request: StreamsGroupHeartbeatRequest, context: GroupContext
+    ) throws(GroupError) -> (topology: Topology, configured: ConfiguredTopology) {
+        let sent = request.topology.map { Topology($0) }
+        guard let effective = topology ?? sent else {
+            throw GroupError(
+                .fencedMemberEpoch,
+                message: "The streams group has no topology. The member must abandon all its tasks and rejoin.")
+        }
+        if let sent, sent.epoch >= effective.epoch {
+            guard sent.epoch == effective.epoch, sent.sortedSubtopologies == effective.sortedSubtopologies else {
+                throw GroupError(
+                    .invalidRequest,
+                    message:
+                        "Topology updates are not supported yet. To use the new topology, save the group's offsets if it has any, and delete"
+                        + " the group: martlet group delete \(id)")
+            }
+        }
+        if let configured, !hasNewTopics { return (effective, configured) }
+        return (effective, try ConfiguredTopology(effective, image: context.image))
+    }
+
+    /// Throws if a member reports a task that neither exists nor was given to it.
+    static func checkTasks(_ owned: Tasks, of member: StreamsMember, configured: ConfiguredTopology) throws(GroupError)
+    {
+        guard configured.problem == nil else { return }
+        let invalid = owned.keys.filter { task in
+            member.assigned[task] == nil && member.revoking[task] == nil
+                && !(0..<(configured.taskCounts[task.subtopology] ?? 0)).contains(Int(task.partition))
+        }
+        guard let task = invalid.min() else { return }
+        guard let count = configured.taskCounts[task.subtopology] else {
+            throw GroupError(
+                .invalidRequest, message: "Subtopology \(task.subtopology) does not exist in the topology.")
+        }
+        throw GroupError(
+            .invalidRequest,
+            message:
+                "Task \(task.partition) for subtopology \(task.subtopology) is invalid. Number of tasks for this subtopology: \(count)"
+        )
+    }
+}

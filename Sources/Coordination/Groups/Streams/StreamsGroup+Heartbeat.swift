@@ -1,0 +1,129 @@
+// StreamsGroupHeartbeat: a member joins, reports its tasks, and gets its assignment.
+//
+// After all checks a heartbeat has three steps, and each sees the records of the one before: it updates the member and
+// the group epoch, then the target assignment, then the current assignment of the member.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension StreamsGroup {
+    /// Handles a heartbeat that has passed `check`. `context` has the settings of this group.
+    mutating func heartbeat(
+        _ request: StreamsGroupHeartbeatRequest, client: GroupClient, context: GroupContext, result: inout GroupResult
+    ) throws(GroupError) -> StreamsHeartbeatReply {
+        guard request.memberEpoch >= 0 else {
+            return StreamsHeartbeatReply(response: try leave(request, context: context, result: &result))
+        }
+        let owned = request.ownedTasks
+        let (before, replaced) = try member(for: request, owned: owned, settings: context.settings)
+        var member = before
+        member.update(by: request, client: client)
+        let hasChanged = member.metadata != before.metadata || replaced == nil && members[member.id] == nil
+        if hasChanged {
+            try StreamsGroup.checkSize(
+                member.metadata.encodedSize(version: 0), of: "member", request: request, settings: context.settings)
+        }
+        let (effective, configured) = try topology(after: request, context: context)
+        if let owned { try StreamsGroup.checkTasks(owned, of: member, configured: configured) }
+        // No error is possible from here on.
+        let isFirst = topology == nil
+        if request.memberEpoch == ConsumerGroupMember.joining {
+            admit(before, replacing: replaced, client: client, context: context, result: &result)
+        }
+        if hasChanged { emit(.member(member.id, member.metadata), result: &result) }
+        if isFirst { emit(.topology(effective), result: &result) }
+        recordTaskOffsets(of: request, configured: configured)
+        if request.shutdownApplication { requestShutdown(by: member.id, context: context) }
+        recordTopics(configured, context: context)
+        updateEpoch(raises: hasChanged, context: context, result: &result)
+        let delay = updateTarget(context, result: &result)
+        let hasNewTasks = reconcile(member.id, owned: owned, context: context, result: &result)
+        recordHeartbeat(member.id, context: context)
+        let isMemberUpdated = hasNewTasks || hasChanged || request.memberEpoch == ConsumerGroupMember.joining
+        let changesEndpoints = isMemberUpdated && (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil
+        if changesEndpoints, !isFirst { endpointEpoch = (endpointEpoch &+ 1) & .max }
+        let (problem, topics) = topicProblem(for: client, context: context)
+        let statuses = statuses(
+            of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
+        // A member that reports other tasks than it should have may have lost the response with them.
+        let sendsTasks =
+            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joining
+            || owned != nil && owned != members[member.id]?.assigned
+        var response = response(
+            to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
+        if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {
+            response.partitionsByUserEndpoint = endpoints
+        }
+        return StreamsHeartbeatReply(response: response, topicsToCreate: topics)
+    }
+
+    /// Handles a join. The request's fields have not been applied to `member` yet.
+    private mutating func admit(
+        _ member: StreamsMember, replacing replaced: StreamsMember?, client: GroupClient, context: GroupContext,
+        result: inout GroupResult
+    ) {
+        let delay = context.settings.streams.initialRebalanceDelay
+        if members.isEmpty, delay > .zero { initialDelayEnd = context.moment.now + delay }
+        guard let replaced else {
+            guard members[member.id] == nil else { return }
+            return history.record(
+                .memberJoined, member: member.id, reason: "client \(client.id) at \(client.host)",
+                moment: context.moment)
+        }
+        history.record(
+            .memberJoined, member: member.id, reason: "it replaces the static member \(replaced.id)",
+            moment: context.moment)
+        let target = targets[replaced.id] ?? [:]
+        emitRemoval(of: replaced.id, result: &result)
+        emit(.member(member.id, member.metadata), result: &result)
+        emitTarget(member.id, target: target, result: &result)
+        emit(.memberCurrent(member.id, member.current), result: &result)
+    }
+
+    mutating func requestShutdown(by memberId: String, context: GroupContext) {
+        guard shutdownRequester == nil else { return }
+        shutdownRequester = memberId
+        history.record(
+            .shutdownRequested, member: memberId, reason: "after a fatal error it asks all members to stop",
+            moment: context.moment)
+    }
+
+    /// Stores the reported offsets of existing tasks, or at most 1,000 while the set of tasks is unknown.
+    private mutating func recordTaskOffsets(of request: StreamsGroupHeartbeatRequest, configured: ConfiguredTopology) {
+        guard request.taskOffsets != nil || request.taskEndOffsets != nil else { return }
+        let known = Set((topology?.subtopologies ?? []).map(\.subtopologyId))
+        func kept(_ sent: [StreamsGroupHeartbeatRequest.TaskOffset]) -> [TaskId: Int64] {
+            let entries =
+                configured.problem == nil
+                ? sent.filter { (0..<(configured.taskCounts[$0.subtopologyId] ?? 0)).contains(Int($0.partition)) }
+                : Array(sent.lazy.filter { known.contains($0.subtopologyId) }.prefix(1000))
+            return Dictionary(entries.map { (TaskId($0.subtopologyId, partition: $0.partition), $0.offset) }) {
+                first, _ in first
+            }
+        }
+        var offsets = taskOffsets[request.memberId] ?? TaskOffsets()
+        offsets.current = request.taskOffsets.map(kept) ?? offsets.current
+        offsets.end = request.taskEndOffsets.map(kept) ?? offsets.end
+        taskOffsets[request.memberId] = offsets
+    }
+
+    /// Extends the session. The rebalance ends when all members have their target assignments.
+    private mutating func recordHeartbeat(_ memberId: String, context: GroupContext) {
+        timers.set(.session, memberId: memberId, deadline: context.moment.now + context.settings.streams.sessionTimeout)
+        history.recordHeartbeat(memberId, moment: context.moment)
+        guard history.isRebalancing, isReady, targetEpoch == epoch, members[memberId]?.isReconciled(to: epoch) ?? false,
+            members.values.allSatisfy({
+                $0.epoch == ConsumerGroupMember.leavingTemporarily || $0.isReconciled(to: epoch)
+            })
+        else { return }
+        history.recordRebalanceEnd("epoch \(epoch) with \(members.count) members", moment: context.moment)
+    }
+}
+
+extension StreamsGroupHeartbeatRequest {
+    /// The tasks that the member reports as its own; nil if it reports none.
+    fileprivate var ownedTasks: Tasks? {
+        activeTasks.map { Tasks(active: $0, standby: standbyTasks ?? [], warmup: warmupTasks ?? []) }
+    }
+}

@@ -1,0 +1,129 @@
+// Members that leave a streams group, and its timeouts. A static member may leave temporarily: it keeps its tasks until
+// it returns or its session ends.
+//
+// When a member is removed, its tasks are free and the group epoch increases, so that other members get them.
+
+import Basics
+import ClusterImage
+import CoordinatorKit
+import KafkaProtocol
+
+extension StreamsGroup {
+    mutating func leave(
+        _ request: StreamsGroupHeartbeatRequest, context: GroupContext, result: inout GroupResult
+    ) throws(GroupError) -> StreamsGroupHeartbeatResponse {
+        var member = try knownMember(request.memberId, instance: request.instanceId)
+        if request.shutdownApplication { requestShutdown(by: member.id, context: context) }
+        let isTemporary = request.memberEpoch == ConsumerGroupMember.leavingTemporarily
+        history.record(
+            .memberLeft, member: member.id, reason: isTemporary ? "it left temporarily" : "it left",
+            moment: context.moment)
+        if isTemporary {
+            member.epoch = ConsumerGroupMember.leavingTemporarily
+            member.revoking = [:]
+            // The member will return with another member ID. Its tasks then count as assigned in its first epoch.
+            member.assignedIn = [:]
+            emit(.memberCurrent(member.id, member.current), result: &result)
+            timers.cancel(.rebalance, memberId: member.id)
+        } else {
+            remove(member.id, context: context, result: &result)
+        }
+        return StreamsGroupHeartbeatResponse {
+            $0.memberId = request.memberId
+            $0.memberEpoch = request.memberEpoch
+        }
+    }
+
+    /// Handles a LeaveGroup request, by which tools remove members.
+    mutating func leaveGroup(
+        _ identities: [LeaveGroupRequest.MemberIdentity], context: GroupContext, result: inout GroupResult
+    ) -> [LeaveGroupResponse.MemberResponse] {
+        identities.map { identity in
+            // A tool may name a static member by its instance ID alone.
+            let memberId =
+                identity.memberId.isEmpty ? identity.groupInstanceId.flatMap { staticMembers[$0] } : identity.memberId
+            do throws(GroupError) {
+                let member = try knownMember(memberId ?? "", instance: identity.groupInstanceId)
+                history.record(
+                    .memberLeft, member: member.id, reason: identity.reason ?? "a tool has removed it",
+                    moment: context.moment)
+                remove(member.id, context: context, result: &result)
+                return LeaveGroupResponse.MemberResponse(identity, code: .none)
+            } catch {
+                return LeaveGroupResponse.MemberResponse(identity, code: error.code)
+            }
+        }
+    }
+
+    private mutating func remove(_ memberId: String, context: GroupContext, result: inout GroupResult) {
+        emitRemoval(of: memberId, result: &result)
+        raiseEpoch(with: metadata, context: context, result: &result)
+        guard members.isEmpty else { return }
+        // An empty group needs no target assignment. The timestamp 0 lets the next one be made without the assignment
+        // interval.
+        emitTargetEpoch(timestamp: 0, result: &result)
+        history.recordRebalanceEnd("epoch \(epoch) without members", moment: context.moment)
+        history.recordLastSubscription(of: Set(subtopologiesByTopic.keys))
+        initialDelayEnd = nil
+        shutdownRequester = nil
+        notReadySince = nil
+    }
+
+    /// Writes the tombstones of a member, and forgets it. The caller bumps the group epoch.
+    mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
+        for record in [
+            StreamsRecord.memberCurrent(memberId, nil), .memberTarget(memberId, nil), .member(memberId, nil),
+        ] {
+            emit(record, result: &result)
+        }
+        timers.forget(memberId)
+        history.forget(memberId)
+        taskOffsets[memberId] = nil
+    }
+
+    // MARK: Timeouts
+
+    /// The next time to call `tick`; nil if no timeout is pending.
+    var nextDeadline: Instant? { [timers.next, initialDelayEnd].compactMap(\.self).min() }
+
+    /// Whether a timeout has passed. Heartbeats may have postponed it since `nextDeadline` was read.
+    mutating func isDue(_ now: Instant) -> Bool { timers.isDue(now) || initialDelayEnd.map { $0 <= now } ?? false }
+
+    /// Starts the timeouts of all members after the group was loaded.
+    mutating func loaded(_ context: GroupContext) {
+        guard !members.isEmpty else { return }
+        history.recordLoadedMembers(context.moment)
+        if let checked = topology.flatMap({ try? ConfiguredTopology($0, image: context.image) }) {
+            recordTopics(checked, context: context)
+        }
+        // Members cache the previous coordinator's endpoint epoch, so it must not be reused for different endpoints.
+        if members.values.contains(where: { $0.metadata.userEndpoint != nil }) {
+            endpointEpoch = Int32(truncatingIfNeeded: context.moment.wallClock.milliseconds) & .max
+        }
+        for member in sortedMembers {
+            history.recordHeartbeat(member.id, moment: context.moment)
+            timers.set(
+                .session, memberId: member.id, deadline: context.moment.now + context.settings.streams.sessionTimeout)
+            if !member.revoking.isEmpty { expectRevocation(by: member, context: context) }
+        }
+    }
+
+    /// Handles all expired timeouts.
+    mutating func tick(_ context: GroupContext, result: inout GroupResult) {
+        for due in timers.due(context.moment.now) {
+            guard let member = members[due.memberId] else { continue }
+            let reason =
+                due.kind == .session
+                ? "it sent no heartbeat for its session timeout of \(context.settings.streams.sessionTimeout.wholeMilliseconds) ms"
+                : "it did not revoke tasks within its rebalance timeout of \(member.metadata.rebalanceTimeoutMs) ms"
+            history.record(.memberFenced, member: member.id, reason: reason, moment: context.moment)
+            remove(member.id, context: context, result: &result)
+        }
+        guard let initialDelayEnd, initialDelayEnd <= context.moment.now else { return }
+        self.initialDelayEnd = nil
+        // Settings may have changed since the last heartbeat, and the epoch record must hold those used for its target
+        // assignment.
+        updateEpoch(raises: false, context: context, result: &result)
+        _ = updateTarget(context, result: &result)
+    }
+}

@@ -1,0 +1,45 @@
+// Which members of a streams group may commit and fetch offsets.
+//
+// A commit for a partition is valid in the member's current epoch, and in an older one if the member already had the
+// task of the partition then: the response with the new epoch may still be in flight.
+
+import Basics
+import KafkaProtocol
+
+extension StreamsGroup {
+    /// Whether the sender of `commit` may commit offsets. `version` is that of an OffsetCommit request.
+    func validateCommit(_ commit: OffsetCommit, isTransactional: Bool, version: Int16, isPaused: Bool)
+        -> CommitPermission
+    {
+        let received = commit.epoch
+        // Tools send no epoch.
+        if received < 0, members.isEmpty { return .granted }
+        if received < 0, commit.memberId.isEmpty, commit.instance == nil {
+            // An admin commit is safe while the group is paused and owns no tasks, because no member can overwrite it.
+            if isTransactional && received == -1 || isPaused && owners.isEmpty { return .granted }
+        }
+        guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }
+        // Older versions have a generation where this one has the member epoch.
+        if !isTransactional, version < 9 { return .rejected(.unsupportedVersion) }
+        if received == member.epoch { return .granted }
+        return received > member.epoch ? .rejected(.staleMemberEpoch) : .perPartition(.staleMemberEpoch)
+    }
+
+    /// Whether a commit in an older epoch is still valid for this partition.
+    func mayCommit(_ topic: String, partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
+        guard let member = members[memberId] else { return false }
+        return (subtopologiesByTopic[topic] ?? []).contains {
+            member.assignedIn[TaskId($0, partition: partition)].map { $0 <= received } ?? false
+        }
+    }
+
+    /// Why a sender with this member ID and epoch may not fetch offsets; nil if it may.
+    func validateFetch(_ memberId: String?, epoch received: Int32) -> ErrorCode? {
+        guard let memberId else { return received < 0 ? nil : .unknownMemberId }
+        guard let member = members[memberId] else { return .unknownMemberId }
+        return received == member.epoch ? nil : .staleMemberEpoch
+    }
+
+    /// While it has members, the group is subscribed to the topics that its tasks read.
+    func isSubscribed(to topic: String) -> Bool { !members.isEmpty && subtopologiesByTopic[topic] != nil }
+}

@@ -1,0 +1,104 @@
+// The response to a heartbeat of a streams group: the epoch, statuses, tasks, and which endpoint has which partitions.
+
+import Basics
+package import KafkaProtocol
+
+package struct StreamsHeartbeatReply: Sendable {
+    package var response: StreamsGroupHeartbeatResponse
+    /// Internal topics to create on the client's behalf. `endTopicCreation` handles the result.
+    package var topicsToCreate: [CreateTopicsRequest.CreatableTopic] = []
+    /// Set if the connection may repeat the response.
+    package var lease: HeartbeatLease?
+}
+
+extension StreamsGroup {
+    private typealias Response = StreamsGroupHeartbeatResponse
+
+    /// Returns a member's statuses in Kafka's order. `version` is the request version.
+    func statuses(
+        of member: StreamsMember, delay: StreamsStatus?, problem: StreamsStatus?, version: Int16,
+        settings: StreamsGroupSettings
+    ) -> [StreamsStatus] {
+        var stale: StreamsStatus?
+        if let epoch = topology?.epoch, member.metadata.topologyEpoch < epoch {
+            stale = StreamsStatus(
+                .staleTopology,
+                detail:
+                    "The member's topology epoch \(member.metadata.topologyEpoch) is behind the group's topology epoch \(epoch)."
+            )
+        }
+        var statuses = [stale, delay, problem, shutdownStatus].compactMap(\.self)
+        let missing = settings.rackTags.filter { tag in !member.metadata.clientTags.contains { $0.key == tag } }
+        if version >= 1, !missing.isEmpty {
+            statuses.append(
+                StreamsStatus(
+                    .missingClientTags,
+                    detail:
+                        "Missing required client tags for rack-aware standby assignment: [\(missing.joined(separator: ", "))]. "
+                        + "Configure them via 'client.tag.<tagKey>' in your Streams config."))
+        }
+        return statuses
+    }
+
+    var shutdownStatus: StreamsStatus? {
+        shutdownRequester.map {
+            StreamsStatus(
+                .shutdownApplication,
+                detail:
+                    "Streams group member \($0) encountered a fatal error and requested a shutdown for the entire application."
+            )
+        }
+    }
+
+    func response(
+        to memberId: String, statuses: [StreamsStatus], sendsTasks: Bool, settings: StreamsGroupSettings
+    ) -> StreamsGroupHeartbeatResponse {
+        var response = Response()
+        response.memberId = memberId
+        response.memberEpoch = members[memberId]?.epoch ?? 0
+        response.heartbeatIntervalMs = Int32(clamping: settings.heartbeatInterval.wholeMilliseconds)
+        response.taskOffsetIntervalMs = Int32(clamping: settings.taskOffsetInterval.wholeMilliseconds)
+        response.acceptableRecoveryLag = settings.acceptableRecoveryLag
+        response.status = statuses.map { status in
+            .init {
+                $0.statusCode = status.code.rawValue
+                $0.statusDetail = status.detail
+            }
+        }
+        if sendsTasks, let tasks = members[memberId]?.assigned {
+            response.activeTasks = tasks.listed(.active)
+            response.standbyTasks = tasks.listed(.standby)
+            response.warmupTasks = tasks.listed(.warmup)
+        }
+        response.endpointInformationEpoch = endpointEpoch
+        return response
+    }
+
+    /// The partitions behind the endpoint of each member that has one, for interactive queries.
+    var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
+        var topics: [String: [String]] = [:]
+        for part in topology?.subtopologies ?? [] { topics[part.subtopologyId] = part.readTopics }
+        func partitions(_ tasks: Tasks, _ role: TaskRole) -> [Response.TopicPartition] {
+            (tasks.listed(role) as [Response.TaskIds]).flatMap { entry in
+                (topics[entry.subtopologyId] ?? []).compactMap { topic in
+                    // A subtopology has as many tasks as its largest topic has partitions.
+                    let existing = entry.partitions.filter { Int($0) < configured?.partitions[topic] ?? 0 }
+                    return existing.isEmpty
+                        ? nil
+                        : Response.TopicPartition {
+                            $0.topic = topic
+                            $0.partitions = existing
+                        }
+                }
+            }
+        }
+        return members.values.filter { $0.metadata.userEndpoint != nil }.sorted { $0.id < $1.id }.map { member in
+            Response.EndpointToPartitions {
+                $0.userEndpoint.host = member.metadata.userEndpoint?.host ?? ""
+                $0.userEndpoint.port = member.metadata.userEndpoint?.port ?? 0
+                $0.activePartitions = partitions(member.assigned, .active)
+                $0.standbyPartitions = partitions(member.assigned, .standby)
+            }
+        }
+    }
+}

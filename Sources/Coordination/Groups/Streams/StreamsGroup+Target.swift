@@ -1,0 +1,120 @@
+// The group epoch and the target assignment of a streams group.
+//
+// The group epoch increases when a member, a topic or a setting of the assignor changes. A heartbeat computes the
+// target assignment for a new epoch, but not during the initial delay of a group that was empty, and not before the
+// assignment interval has passed since the last one. A group that is not ready, or is paused, has an empty target. Only
+// the differences from the last target are written.
+
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+
+extension StreamsGroup {
+    /// Bumps the epoch if `raises` is set, or if topics or settings differ from those of the current epoch.
+    mutating func updateEpoch(raises: Bool, context: GroupContext, result: inout GroupResult) {
+        guard let configured else { return }
+        applyPause(context)
+        var next = metadata
+        next.metadataHash = configured.hash
+        next.validatedTopologyEpoch = configured.problem == nil ? topology?.epoch ?? -1 : -1
+        let settings = assignorSettings(context)
+        // Kafka writes them in any order.
+        if settings.count != metadata.lastAssignmentConfigs?.count
+            || !settings.allSatisfy({ metadata.lastAssignmentConfigs?.contains($0) ?? false })
+        {
+            next.lastAssignmentConfigs = settings
+        }
+        guard raises || next != metadata else { return }
+        if !raises, next.metadataHash != metadata.metadataHash {
+            history.record(.topicsChanged, reason: "topics of the topology have changed", moment: context.moment)
+        }
+        raiseEpoch(with: next, context: context, result: &result)
+    }
+
+    /// Only a corrupt record can have the greatest epoch; then the group keeps its assignment until it is deleted.
+    mutating func raiseEpoch(with metadata: StreamsGroupMetadataValue, context: GroupContext, result: inout GroupResult)
+    {
+        var next = metadata
+        next.epoch = epoch == .max ? .max : max(epoch, targetEpoch == .max ? 0 : targetEpoch, 0) + 1
+        precondition(next.epoch > epoch || epoch == .max, "the epoch of a group only rises")
+        emit(.group(next), result: &result)
+        history.recordRebalanceStart("epoch \(epoch)", moment: context.moment)
+    }
+
+    /// The settings on which the target assignment depends. A pause is one of them, so that a new coordinator knows
+    /// whether the loaded target has it.
+    private func assignorSettings(_ context: GroupContext) -> [StreamsGroupMetadataValue.LastAssignmentConfig] {
+        let settings = context.settings.streams
+        var entries = [("num.standby.replicas", String(settings.standbyCount))]
+        if !settings.rackTags.isEmpty {
+            entries.append(("rack.aware.assignment.tags", settings.rackTags.joined(separator: ",")))
+        }
+        if isPaused { entries.append(("martlet.paused", "true")) }
+        return entries.map { key, value in
+            .init {
+                $0.key = key
+                $0.value = value
+            }
+        }
+    }
+
+    /// Records whether the group's configuration pauses it. The next heartbeat acts on that.
+    mutating func applyPause(_ context: GroupContext) {
+        guard isPaused != context.isPaused else { return }
+        isPaused = context.isPaused
+        history.record(isPaused, context: context)
+    }
+
+    /// Computes a target assignment for the group epoch if there is none. Returns the status for members if it has to
+    /// wait.
+    mutating func updateTarget(_ context: GroupContext, result: inout GroupResult) -> StreamsStatus? {
+        guard initialDelayEnd == nil else {
+            return StreamsStatus(
+                .assignmentDelayed, detail: "Assignment delayed due to the configured initial rebalance delay.")
+        }
+        guard targetEpoch < epoch else { return nil }
+        // A pause does not wait: no member may get a task of the former target.
+        guard
+            isPaused
+                || context.moment.mayAssign(
+                    after: targetTimestamp, interval: context.settings.streams.assignmentInterval)
+        else {
+            return StreamsStatus(
+                .assignmentDelayed, detail: "Assignment delayed due to the configured assignment interval.")
+        }
+        let members = sortedMembers
+        let assignment = StickyAssignment(
+            members: members.map { member in
+                StickyAssignment.Member(
+                    id: member.id, process: member.metadata.processId, tasks: member.assigned,
+                    offsets: taskOffsets[member.id]?.current ?? [:])
+            },
+            subtopologies: (isPaused ? [] : topology?.subtopologies ?? []).map { part in
+                StickyAssignment.Subtopology(
+                    id: part.subtopologyId, taskCount: configured?.taskCounts[part.subtopologyId] ?? 0,
+                    hasState: !part.stateChangelogTopics.isEmpty)
+            }, standbyCount: context.settings.streams.standbyCount)
+        for (member, target) in zip(members, assignment.targets) where targets[member.id] != target {
+            emitTarget(member.id, target: target, result: &result)
+        }
+        emitTargetEpoch(timestamp: context.moment.wallClock.milliseconds, result: &result)
+        return nil
+    }
+
+    mutating func emitTarget(_ memberId: String, target: Tasks, result: inout GroupResult) {
+        let value = StreamsGroupTargetAssignmentMemberValue {
+            $0.activeTasks = target.listed(.active)
+            $0.standbyTasks = target.listed(.standby)
+            $0.warmupTasks = target.listed(.warmup)
+        }
+        emit(.memberTarget(memberId, value), result: &result)
+    }
+
+    mutating func emitTargetEpoch(timestamp: Int64, result: inout GroupResult) {
+        let value = StreamsGroupTargetAssignmentMetadataValue {
+            $0.assignmentEpoch = epoch
+            $0.assignmentTimestamp = timestamp
+        }
+        emit(.target(value), result: &result)
+    }
+}

@@ -1,0 +1,253 @@
+// The transaction coordinator for one partition of `__transaction_state`, which holds the transactional IDs that hash
+// to it. The extensions handle the requests.
+//
+// A transaction goes through these steps: partitions are added; the producer commits or aborts; once that prepare
+// record is committed, markers are written to the partitions; finally, the completion record is written. Each step is
+// logged, so a new coordinator can resume it. A decision to commit or abort is final.
+
+package import Basics
+package import CoordinatorKit
+package import KafkaProtocol
+
+package typealias TransactionResult = CoordinatorResult<TransactionRecord>
+
+/// The reply to a request that may need a new producer ID.
+package enum TransactionReply<Value: Sendable>: Sendable {
+    case decided(Value)
+    /// Resubmit the request with a newly allocated producer ID.
+    case needsProducerId
+}
+
+package struct ListedTransaction: Sendable {
+    package var transactionalId: String
+    package var transaction: Transaction
+}
+
+/// A side effect that the node performs for the coordinator.
+package enum TransactionEffect: Sendable {
+    /// Write the markers, then call `markersWritten`.
+    case writeMarkers(TransactionMarkers)
+    /// The transaction that began at `start` is overdue: call `abortOverdue`.
+    case abort(transactionalId: String, start: Int64)
+}
+
+/// The contents of a transaction's markers, and the partitions that need one.
+package struct TransactionMarkers: Hashable, Sendable {
+    package var transactionalId: String
+    package var producerId: Int64
+    package var epoch: Int16
+    package var isCommitted: Bool
+    /// The transaction's protocol version, which determines the markers' epoch.
+    package var version: Int16
+    package var partitions: [TopicPartition]
+}
+
+/// A producer ID and epoch.
+package struct ProducerIdentity: Hashable, Sendable {
+    package var id: Int64
+    package var epoch: Int16
+
+    package init(id: Int64, epoch: Int16) {
+        self.id = id
+        self.epoch = epoch
+    }
+}
+
+package struct TransactionCoordinator: CoordinatorCore {
+    /// The maximum number of transactional IDs of one partition.
+    static let maxIds = 1_000_000
+    /// How long a request waits for the previous transaction's markers. Waiting is faster than returning an error,
+    /// after which most clients back off for longer.
+    static let markerWait: Duration = .milliseconds(100)
+    /// Time between two attempts to abort an overdue transaction.
+    static let abortInterval: Duration = .seconds(1)
+
+    package private(set) var transactions: [String: Transaction] = [:]
+    /// The number of transactional IDs in each state. Their sum is `transactions.count`.
+    private(set) var counts: [TransactionState: Int] = [:]
+    package var settings: TransactionSettings
+    private var deadlines = DeadlineQueue<String>()
+    /// Requests for the next transaction while the markers of the last one are written. The oldest is first.
+    private var waiting: [WaitingRequest] = []
+    /// Transactional IDs whose transaction was committed or aborted in the current step.
+    private var decided: [String] = []
+    /// Transactional IDs whose decision is not committed in the log, with the batch of its record; the oldest is first.
+    private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
+    private var effects: [TransactionEffect] = []
+    private var nextExpiryCheck: Instant?
+
+    package init(_ settings: TransactionSettings) { self.settings = settings }
+
+    // MARK: Records
+
+    package mutating func replay(_ record: TransactionRecord, moment: Moment) {
+        replace(record.transactionalId, with: record.value.map { Transaction($0) })
+    }
+
+    private mutating func replace(_ id: String, with transaction: Transaction?) {
+        let former =
+            transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
+        if let former { counts[former.state, default: 0] -= 1 }
+        if let transaction { counts[transaction.state, default: 0] += 1 }
+        assert(counts.values.reduce(0, +) == transactions.count, "each transactional id is counted in one state")
+    }
+
+    /// Changes a transactional ID, and adds the record of that.
+    mutating func emit(_ id: String, transaction: Transaction, result: inout TransactionResult, moment: Moment) {
+        if let former = transactions[id] { transaction.assertValidTransition(former) }
+        replace(id, with: transaction)
+        let version = settings.logVersion
+        result.records.append(TransactionRecord(id, value: transaction.recordValue(version: version), version: version))
+        setDeadline(id, transaction: transaction, moment: moment)
+        if transaction.state.isEnding { decided.append(id) }
+        if transaction.state.hasNoTransaction { resumeWaiting(id, result: &result, moment: moment) }
+        result.endPart()
+    }
+
+    private mutating func setDeadline(_ id: String, transaction: Transaction, moment: Moment) {
+        guard transaction.state == .ongoing, !transaction.hasNoTimeout else { return deadlines.set(id, instant: nil) }
+        let timeout = Int64(max(0, transaction.timeoutMs))
+        // Timestamps in the log may come from any clock.
+        let (age, didOverflow) = moment.wallClock.milliseconds.subtractingReportingOverflow(transaction.startMs)
+        deadlines.set(
+            id, instant: moment.now + .milliseconds(didOverflow ? 0 : min(max(0, timeout - max(0, age)), timeout)))
+    }
+
+    package mutating func recorded(in number: UInt64) {
+        precondition(uncommitted.last?.batch ?? 0 <= number, "decisions are written in their order")
+        for id in decided { uncommitted.append((number, id)) }
+        decided = []
+    }
+
+    package mutating func committed(upTo number: UInt64) {
+        let count = uncommitted.prefix { $0.batch <= number }.count
+        guard count > 0 else { return }
+        for (_, id) in uncommitted.prefix(count) { requestMarkers(id) }
+        uncommitted.removeFirst(count)
+    }
+
+    private mutating func requestMarkers(_ id: String) {
+        guard let transaction = transactions[id], transaction.state.isEnding else { return }
+        effects.append(
+            .writeMarkers(
+                TransactionMarkers(
+                    transactionalId: id, producerId: transaction.producerId, epoch: transaction.epoch,
+                    isCommitted: transaction.state == .prepareCommit, version: transaction.clientVersion,
+                    partitions: transaction.partitions.sorted())))
+    }
+
+    package mutating func takeEffects() -> [TransactionEffect] {
+        guard !effects.isEmpty else { return [] }
+        defer { effects = [] }
+        return effects
+    }
+
+    // MARK: Waiting requests
+
+    struct WaitingRequest: Sendable {
+        var transactionalId: String
+        var deadline: Instant
+        var request: Request
+
+        enum Request: Sendable {
+            case initProducerId(InitProducerIdRequest, ReplyToken<TransactionReply<InitProducerIdResponse>>)
+            case add(Set<TopicPartition>, ProducerIdentity, clientVersion: Int16, ReplyToken<ErrorCode>)
+        }
+
+        var number: RequestNumber {
+            switch request {
+            case .initProducerId(_, let token): token.request
+            case .add(_, _, _, let token): token.request
+            }
+        }
+    }
+
+    /// Lets a request wait until the last transaction of `id` has ended.
+    mutating func wait(_ request: WaitingRequest.Request, of id: String, moment: Moment) {
+        waiting.append(
+            WaitingRequest(
+                transactionalId: id, deadline: moment.now + TransactionCoordinator.markerWait, request: request))
+    }
+
+    private mutating func resumeWaiting(_ id: String, result: inout TransactionResult, moment: Moment) {
+        while let index = waiting.firstIndex(where: { $0.transactionalId == id }) {
+            guard transactions[id]?.state.isEnding == false else { return }
+            let next = waiting.remove(at: index)
+            switch next.request {
+            case .initProducerId(let request, let token):
+                initialize(request, freshId: nil, token: token, result: &result, moment: moment)
+            case .add(let partitions, let producer, let version, let token):
+                add(
+                    partitions, to: id, producer: producer, clientVersion: version, token: token, result: &result,
+                    moment: moment)
+            }
+        }
+    }
+
+    private mutating func rejectTimedOutRequests(_ result: inout TransactionResult, moment: Moment) {
+        while let next = waiting.first, next.deadline <= moment.now {
+            waiting.removeFirst()
+            switch next.request {
+            case .initProducerId(_, let token):
+                result.respond(token, reply: .decided(.refused(.concurrentTransactions)))
+            case .add(_, _, _, let token): result.respond(token, reply: .concurrentTransactions)
+            }
+        }
+    }
+
+    package mutating func cancelReply(_ request: RequestNumber) { waiting.removeAll { $0.number == request } }
+
+    // MARK: Time
+
+    package mutating func loaded(_ moment: Moment) -> TransactionResult {
+        for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) {
+            setDeadline(id, transaction: transaction, moment: moment)
+            if transaction.state.isEnding { requestMarkers(id) }
+        }
+        nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
+        return TransactionResult()
+    }
+
+    package var nextDeadline: Instant? {
+        [deadlines.earliest, waiting.first?.deadline, nextExpiryCheck].compactMap(\.self).min()
+    }
+
+    package mutating func tick(_ moment: Moment) -> TransactionResult {
+        var result = TransactionResult()
+        rejectTimedOutRequests(&result, moment: moment)
+        var overdue: [String] = []
+        while let id = deadlines.popDue(moment.now) { overdue.append(id) }
+        for id in overdue {
+            guard let transaction = transactions[id], transaction.state == .ongoing else { continue }
+            effects.append(.abort(transactionalId: id, start: transaction.startMs))
+            deadlines.set(id, instant: moment.now + TransactionCoordinator.abortInterval)
+        }
+        if let due = nextExpiryCheck, due <= moment.now {
+            nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
+            expire(&result, moment: moment)
+        }
+        return result
+    }
+
+    /// Deletes transactional IDs that had no transaction for a long time. Their producers must call InitProducerId
+    /// before the next one.
+    private mutating func expire(_ result: inout TransactionResult, moment: Moment) {
+        let limit = settings.idExpiration.wholeMilliseconds
+        for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) where transaction.state.hasNoTransaction {
+            let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(transaction.changedMs)
+            guard !didOverflow, age >= limit else { continue }
+            replace(id, with: nil)
+            result.records.append(TransactionRecord(id, value: nil, version: 0))
+            result.endPart()
+        }
+    }
+}
+
+extension InitProducerIdResponse {
+    package static func refused(_ code: ErrorCode) -> InitProducerIdResponse {
+        InitProducerIdResponse {
+            $0.errorCode = code
+            $0.producerEpoch = -1
+        }
+    }
+}

@@ -1,0 +1,429 @@
+// The AMQP state of one broker: the definitions (exchanges, queues and bindings), the open connections, a `QueueHandle`
+// for each queue they use, and the queues that this broker leads. Handles and queue leaders communicate only through
+// `PeerTransport`, even on the same broker.
+//
+// Work is deferred: components call `wake()`, and one `step()` then processes their pending work together.
+//
+// Publishers are blocked while memory or disk is low, or while the broker has no controller session. When a queue's
+// leader changes, its handles reattach and clients stay connected. If this broker is fenced, it closes the connections
+// that lost queues or exclusive consumers.
+//
+// Owner: the queue loop, the event loop that runs all AMQP queues. Connections on other loops post their commands to
+// it, so no locks are needed.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import DataPath
+import DelayedDelivery
+import Environment
+import MetadataService
+import Monitoring
+import ReplicaManagement
+import ShareGroups
+
+final class AmqpEngine {
+    /// Routing steps after which a connection yields the event loop.
+    static let routingStepsPerIteration = 200_000
+    /// Rounds of messages between handles and leaders in one `step()`.
+    private static let roundsPerIteration = 4
+    private static let sessionCheckInterval = Duration.milliseconds(100)
+
+    let groups: LocalShareGroups
+    let delays: LoopDelays
+    let context: LoopContext
+    let node: NodeContext
+    let nodeId: NodeId
+    let loop: any EventLoop
+    let logger: Logger
+    let table = DefinitionTable()
+    let producerIds: ProducerIds
+    let inFlightLimiter = InFlightByteLimiter()
+    private(set) lazy var writer = DefinitionWriter(self)
+    private(set) lazy var linger = Linger(self)
+    private(set) lazy var peerTransport = PeerTransport(self)
+    private(set) lazy var leaders = QueueLeaders(self)
+    private(set) lazy var clusterQueries = ClusterQueries(self)
+    private(set) lazy var delayed = DelayedMessages(self)
+    /// For temporary queues and open transactions.
+    let messageMemory: MemoryBudget
+    /// For channels and consumers. The definition table counts against the same limit.
+    let definitionMemory: MemoryBudget
+    private var clients: [UInt64: AmqpConnectionState] = [:]
+    private var handles: [Uuid: QueueHandle] = [:]
+    /// Handles with something to send.
+    private var dueHandles: [QueueHandle] = []
+    /// Connections with pending output, oldest first.
+    private var dirty: [AmqpConnectionState] = []
+    /// Connections whose next command is a publish that an alarm blocks.
+    private var blocked: [AmqpConnectionState] = []
+    /// Connections that resume processing commands in the next step.
+    private var postponed: [AmqpConnectionState] = []
+    /// Queues whose leaders are out of disk space.
+    var diskAlarms: Set<Uuid> = []
+    /// A running count of routing work.
+    var routingSteps = 0
+    /// Management API requests in progress.
+    var runningCalls = 0
+    private(set) var meters: [AmqpSample.Event: Meter] = [:]
+    /// Holds only the histogram of message body sizes.
+    private(set) var sizes = AmqpSample()
+    /// Seeded from the wall clock, so that numbers are not reused after a restart.
+    private var lastSerial: Int64
+    private var isStepScheduled = false
+    /// `hasSession` need not ask the node before this time.
+    private var sessionCheckedUntil = Instant(nanoseconds: .min)
+    private var isAwaitingSession = false
+    private(set) var isClosed = false
+
+    init(_ groups: LocalShareGroups, delays: LoopDelays) {
+        self.groups = groups
+        self.delays = delays
+        context = groups.context
+        node = context.node
+        nodeId = context.node.nodeId
+        loop = context.loop
+        logger = context.logger
+        producerIds = ProducerIds(node, on: loop)
+        lastSerial = max(0, node.wallClock.milliseconds) << 16
+        let given = node.configuration.int(NodeConfiguration.amqpQueueBytesKey)
+        let memory = node.environment.memoryBytes
+        messageMemory = MemoryBudget(max: given > 0 ? given : memory / 8)
+        definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))
+        updateView()
+    }
+
+    /// Returns an increasing positive ID for a consumer, attachment term, batch or request.
+    func nextSerial() -> Int64 {
+        lastSerial += 1
+        return lastSerial
+    }
+
+    func makeId() -> Uuid {
+        var random = RandomSourceGenerator(node.environment.random)
+        return Uuid.random(using: &random)
+    }
+
+    /// Returns `prefix` and 22 random characters.
+    func makeName(_ prefix: String) -> ShortString { ShortString("\(prefix)\(makeId())".utf8) }
+
+    /// Throws unless the node has memory for a definition, a channel or a consumer.
+    func requireMemory(_ memoryBytes: Int) throws(AmqpError) {
+        guard table.memoryBytes + definitionMemory.used + memoryBytes > definitionMemory.max else { return }
+        throw AmqpError(
+            .resourceError,
+            explanation:
+                "the exchanges, queues, bindings, channels and consumers of this node have \(definitionMemory.max) bytes: delete some"
+        )
+    }
+
+    // MARK: Steps
+
+    /// Schedules `step` after the tasks already posted to the loop, because one sync may complete batches of many
+    /// queues.
+    func wake() {
+        guard !isStepScheduled, !isClosed else { return }
+        isStepScheduled = true
+        let engine = Confined(self, to: loop)
+        loop.post { engine.value.step() }
+    }
+
+    /// Runs `action` after `delay`, unless the node has stopped by then.
+    @discardableResult
+    func after(_ delay: Duration, action: @escaping () -> Void) -> TimerToken {
+        loop.schedule(at: loop.now + delay) { [self] in
+            guard !isClosed else { return }
+            action()
+            wake()
+        }
+    }
+
+    private var hasWork: Bool {
+        !dueHandles.isEmpty || peerTransport.hasMessages || leaders.hasWork || !postponed.isEmpty
+    }
+
+    private func step() {
+        guard !isClosed else { return }
+        for client in exchange(&postponed, with: []) { client.proceed() }
+        for _ in 0..<AmqpEngine.roundsPerIteration where hasWork {
+            for handle in exchange(&dueHandles, with: []) { handle.flush() }
+            for (letter, sender) in peerTransport.takeMessages() { dispatch(letter, from: sender) }
+            leaders.process()
+        }
+        if !blocked.isEmpty { unblockPublishers() }
+        for client in exchange(&dirty, with: []) { client.flush() }
+        peerTransport.flush()
+        isStepScheduled = false
+        if hasWork { wake() }
+    }
+
+    private func unblockPublishers() {
+        guard hasSession else {
+            if !exchange(&isAwaitingSession, with: true) {
+                after(AmqpEngine.sessionCheckInterval) { self.isAwaitingSession = false }
+            }
+            return
+        }
+        guard diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 else { return }
+        for client in exchange(&blocked, with: []) { client.unblock() }
+    }
+
+    private func dispatch(_ peerMessage: PeerMessage, from sender: NodeId) {
+        switch peerMessage {
+        case .call(let id, let term, let call): leaders.receive(call, for: id, term: term, from: sender)
+        case .event(let id, let term, let event):
+            if case .deliver(_, let client, let entry) = event {
+                countDelivered(entry.message.memoryBytes, to: client, by: sender)
+            }
+            handles[id]?.receive(event, term: term)
+        case .reattachRequest(let id, let epoch):
+            handles[id]?.attach(to: (sender, epoch))
+            leaders.handOver(id, to: sender, in: epoch)
+            peerTransport.send(.reattachResponse(queue: id, epoch), to: sender)
+        case .handover(let id, let bounds): leaders.receive(handover: bounds, of: id, from: sender)
+        case .reattachResponse(let id, let epoch): leaders.markReattached(sender, at: id, in: epoch)
+        case .credit(let client, let count): leaders.credit(count, to: client, of: sender)
+        case .reply(let host, let address, let message):
+            table.hosts[host]?.replyChannels[address]?.deliverReply(message)
+        case .catchUp(let offset): writer.catchUp(to: offset, for: sender)
+        case .caughtUp(let offset): writer.markCaughtUp(sender, offset: offset)
+        case .query(let number, let query): peerTransport.send(.report(number: number, report(query)), to: sender)
+        case .report(let number, let report): clusterQueries.receive(report, number: number, from: sender)
+        }
+    }
+
+    private func countDelivered(_ memoryBytes: Int, to id: UInt64, by leader: NodeId) {
+        guard let client = clients[id] else {
+            return peerTransport.send(.credit(client: id, byteCount: memoryBytes), to: leader)
+        }
+        client.addPendingCredit(memoryBytes, to: leader)
+    }
+
+    // MARK: The cluster
+
+    /// Where a queue is served; nil while it has no leader.
+    func location(of queue: QueueDefinition) -> QueueLocation? {
+        if let home = queue.home { return (home.node, .none) }
+        return context.view.image.topics[queue.id]?.partitions[0].flatMap {
+            $0.leader == .none ? nil : ($0.leader, $0.leaderEpoch)
+        }
+    }
+
+    /// Whether this broker is unfenced and has current metadata. Otherwise its bindings may be stale, and it must not
+    /// route messages.
+    var hasSession: Bool {
+        guard loop.now >= sessionCheckedUntil else { return true }
+        guard context.view.image.isUnfenced(nodeId) else { return false }
+        sessionCheckedUntil = min(node.sessionEnd, loop.now + AmqpEngine.sessionCheckInterval)
+        return loop.now < sessionCheckedUntil
+    }
+
+    var stalls: [QueueStall] { leaders.stalls + handles.values.compactMap(\.stall) }
+
+    /// Other brokers treat the connections of a fenced broker as closed. Clients restore their queues and consumers
+    /// only after they lose the connection, so those that have lost something are disconnected.
+    private func closeConnectionsWithLostState(wasFenced: Bool, changed: Set<Uuid>) {
+        let deleted = changed.filter { table.queues[$0] == nil }
+        for client in connections where client.uses(anyOf: deleted) || wasFenced && client.hasExclusiveState {
+            client.forceClose(
+                "the cluster has fenced this broker and released the connection's queues or exclusive consumers")
+        }
+    }
+
+    func updateView() {
+        let wasFenced = context.view.image.wasFenced(nodeId, since: table.endOffset)
+        let changes = table.apply(context.view)
+        sessionCheckedUntil = loop.now
+        // A broker that catches up from a snapshot sees only the effects of its fencing.
+        if wasFenced || !changes.queues.isEmpty && !hasSession, !node.isStopping {
+            closeConnectionsWithLostState(wasFenced: wasFenced, changed: changes.queues)
+        }
+        peerTransport.updateView()
+        for id in changes.queues.sorted() {
+            if table.queues[id] == nil { handles.removeValue(forKey: id)?.end() } else { handles[id]?.updateLeader() }
+            if let queue = table.queues[id], queue.home?.node == nodeId, let owner = queue.home?.owner {
+                adopt(queue, by: owner)
+            }
+        }
+        leaders.updateLeadership(changes.queues)
+        if changes.permissionsChanged { for client in allClients { client.checkAdmission() } }
+        writer.markCaughtUp(nodeId, offset: table.endOffset)
+        writer.scheduleSweep()
+    }
+
+    /// Assigns an exclusive queue to its connection, or deletes it if the connection closed during the declare.
+    private func adopt(_ queue: QueueDefinition, by owner: UInt64) {
+        guard let client = clients[owner] else { return queue.isPendingDeletion ? () : writer.discard([queue]) }
+        client.exclusiveQueues =
+            client.exclusiveQueues.filter { $0 != queue.id && table.queues[$0] != nil } + [queue.id]
+    }
+
+    /// Drops all state shared with `node`. The peer does the same.
+    func forget(_ node: NodeId) {
+        leaders.forget(node)
+        for (_, handle) in handles.sorted(by: { $0.key < $1.key }) { handle.handlePeerReset(node) }
+        // Definition changes must not wait for an unreachable broker.
+        loop.runNext { [self] in
+            if !isClosed, !peerTransport.canSend(node) { writer.markCaughtUp(node, offset: Offset(.max)) }
+        }
+    }
+
+    func close() {
+        leaders.closeAll()
+        isClosed = true
+        // Break the reference cycles with the engine.
+        for client in allClients { client.end() }
+        writer.close()
+        clusterQueries.close()
+        linger.finish()
+        handles = [:]
+        dueHandles = []
+        dirty = []
+        postponed = []
+    }
+
+    // MARK: Clients
+
+    var allClients: [AmqpConnectionState] { clients.values.sorted { $0.id < $1.id } }
+
+    /// The network connections, sorted by ID. Excludes the management API's internal ones.
+    var connections: [AmqpConnectionState] { allClients.filter { $0.parameters.origin != nil } }
+
+    func add(_ client: AmqpConnectionState) {
+        clients[client.id] = client
+        if client.parameters.origin != nil { count(.connectionOpened) }
+    }
+
+    func client(_ id: UInt64) -> AmqpConnectionState? { clients[id] }
+
+    func remove(_ client: AmqpConnectionState) {
+        clients[client.id] = nil
+        if client.parameters.origin != nil { count(.connectionClosed) }
+        blocked.removeAll { $0 === client }
+    }
+
+    func markDirty(_ client: AmqpConnectionState) {
+        dirty.append(client)
+        wake()
+    }
+
+    func postpone(_ client: AmqpConnectionState) {
+        postponed.append(client)
+        wake()
+    }
+
+    /// The reason to send in connection.blocked, or nil if publishing is allowed.
+    var alarm: ShortString? {
+        if messageMemory.isExceeded { return "low on memory" }
+        if !diskAlarms.isEmpty { return "low on disk" }
+        return hasSession ? nil : "out of contact with the cluster"
+    }
+
+    func block(_ client: AmqpConnectionState) {
+        blocked.append(client)
+        let reason =
+            messageMemory.isExceeded
+            ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)"
+            : diskAlarms.isEmpty
+                ? "this broker reaches the controller and has current metadata"
+                : "the leader of a queue has room on its disk"
+        logger.warning("connection", message: "AMQP publishers wait until \(reason)", atMostEvery: .seconds(60))
+    }
+
+    // MARK: Messages
+
+    func count(_ event: AmqpSample.Event, count: Int = 1) { meters[event, default: Meter()].add(count, at: loop.now) }
+
+    func countReceived(_ routed: RoutedMessage, isForConfirm: Bool) {
+        count(.received)
+        count(.routed, count: routed.route.queues.count)
+        if isForConfirm { count(.receivedForConfirm) }
+        let size = routed.message.body.count
+        sizes.sizes[AmqpSample.sizeBounds.firstIndex { size <= $0 } ?? 0] += 1
+        sizes.sizeSum += size
+    }
+
+    func handle(of queue: QueueDefinition) -> QueueHandle {
+        if let known = handles[queue.id] { return known }
+        let created = QueueHandle(queue, engine: self)
+        if table.queues[queue.id] === queue { handles[queue.id] = created } else { created.end() }
+        return created
+    }
+
+    func markDue(_ handle: QueueHandle) {
+        dueHandles.append(handle)
+        wake()
+    }
+
+    /// Publishes to the queues and reports the worst outcome (failed, rejected, stored). May call back synchronously.
+    func publish(
+        _ message: Message, to queues: [QueueDefinition], mayLinger: Bool = false,
+        completion: @escaping (PublishOutcome) -> Void
+    ) {
+        guard !queues.isEmpty else { return completion(.stored) }
+        guard queues.count > 1 else {
+            return handle(of: queues[0]).publish(message, mayLinger: mayLinger, completion: completion)
+        }
+        var remaining = queues.count
+        var worst = PublishOutcome.stored
+        for queue in queues {
+            handle(of: queue).publish(message, mayLinger: mayLinger) { outcome in
+                remaining -= 1
+                worst = max(worst, outcome)
+                if remaining == 0 { completion(worst) }
+            }
+        }
+    }
+
+    /// Publishes to the route's queues and schedules the message on its delayed exchanges.
+    func publish(
+        _ message: Message, by route: Route, mayLinger: Bool = false, completion: @escaping (PublishOutcome) -> Void
+    ) {
+        guard !route.delays.isEmpty else {
+            return publish(message, to: route.queues, mayLinger: mayLinger, completion: completion)
+        }
+        var remaining = route.delays.count + 1
+        var worst = PublishOutcome.stored
+        let finish = { (outcome: PublishOutcome) in
+            remaining -= 1
+            worst = max(worst, outcome)
+            if remaining == 0 { completion(worst) }
+        }
+        for wait in route.delays { delayed.add(message, wait: wait, completion: finish) }
+        publish(message, to: route.queues, completion: finish)
+    }
+
+    func countDeadLetter(in queue: QueueDefinition, reason: DeadLetter.Reason) {
+        count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
+        queue.traffic(at: loop.now).deadLetterCount += 1
+    }
+
+    /// Builds and routes a dead letter. Returns nil if the queue has no dead-letter exchange.
+    func deadLetter(of message: Message, in queue: QueueDefinition, reason: DeadLetter.Reason) -> (Message, Route)? {
+        guard let exchange = queue.settings.deadLetterExchange,
+            let (deadLetter, properties) = DeadLetter(
+                original: message, queue: queue.name, reason: reason, exchange: exchange,
+                key: queue.settings.deadLetterKey
+            ).message(at: node.wallClock)
+        else { return nil }
+        var route = table.host(queue.declaration.host).route(
+            from: exchange, keys: deadLetter.keys, properties: properties, steps: &routingSteps)
+        route.queues.removeAll { DeadLetter.wouldCycle(properties.headers ?? [:], to: $0.name) }
+        return (deadLetter, route)
+    }
+}
+
+/// The broker that serves a queue, and its leader epoch.
+typealias QueueLocation = (node: NodeId, epoch: LeaderEpoch)
+
+/// Tracks memory use against a limit, in bytes.
+final class MemoryBudget {
+    let max: Int
+    /// Never negative.
+    var used = 0
+
+    init(max: Int) { self.max = max }
+
+    var isExceeded: Bool { used > max }
+}

@@ -1,0 +1,357 @@
+// The socket side of an AMQP 0-9-1 connection: framing, the handshake and heartbeats. Complete commands go to
+// `AmqpEngine`, which returns the frames to send.
+//
+// Reading pauses while too many commands are unhandled or the engine has blocked the connection.
+//
+// Owner: the connection's event loop.
+
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Listeners
+import Log
+import MetadataService
+
+final class AmqpSession: Session {
+    private static let handshakeTimeout = Duration.seconds(10)
+    /// Time for the client to send close-ok and read the remaining output.
+    private static let closeTimeout = Duration.seconds(3)
+    /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
+    /// fill their batches.
+    private static let maxUnhandledBytes = (usual: 448 << 10, spread: 1 << 20)
+    /// Sent bytes are reported to the engine once this many have accumulated.
+    private static let sentReportBytes = 64 << 10
+
+    private enum State {
+        /// Holds the protocol header bytes received so far.
+        case awaitingHeader([UInt8])
+        case handshake
+        case open
+        /// The broker has sent connection.close, and drops all but the response.
+        case closing
+        /// Drops all bytes.
+        case closed
+    }
+
+    private let connection: Connection
+    private let server: AmqpServer
+    let transport: any Transport
+    private var state = State.awaitingHeader([])
+    private var handshake: Handshake
+    private var frames = FrameReader(maxFrame: Handshake.minFrame)
+    private var assembler = CommandAssembler()
+    /// Command bytes that the engine has not handled yet. They count against the loop's request memory.
+    private var unhandledBytes = 0
+    /// Bytes of incomplete commands, as last reported to the connection.
+    private var expectedBytes = 0
+    /// Output bytes not yet reported to the engine as sent.
+    private var unreportedBytes = 0
+    private var isBlocked = false
+    private var targetsMultipleQueues = false
+    /// The handshake timeout, next heartbeat or close timeout, depending on the state.
+    private var timer: TimerToken?
+    private var hasSent = false
+    /// Consecutive half heartbeat intervals without input.
+    private var silentCount = 0
+
+    init(_ connection: Connection, server: AmqpServer) {
+        self.connection = connection
+        self.server = server
+        transport = connection.transport
+        let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
+        handshake = Handshake(Accounts(server.replicas), auditLog: server.node.audit, source: source)
+        setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("its AMQP handshake took too long") }
+    }
+
+    var principal: Principal {
+        handshake.parameters.user.isEmpty ? .anonymous : Principal(user: handshake.parameters.user.description)
+    }
+    var software: ClientSoftware? { handshake.software }
+    private var loop: any EventLoop { connection.owner.loop }
+
+    // MARK: Receiving
+
+    func receiveTarget() -> ReceiveTarget? {
+        connection.memory.hasCapacity || expectedBytes > 0 ? nil : connection.smallReceiveTarget()
+    }
+
+    func received(_ bytes: ByteSlice, isInTarget: Bool) {
+        connection.countReceived(bytes.count, at: loop.now)
+        silentCount = 0
+        var rest = bytes
+        readProtocolHeader(&rest)
+        readFrames(&rest)
+        // The client's close-ok follows whatever it was already sending.
+        if case .closing = state { readFrames(&rest) }
+    }
+
+    private func readFrames(_ rest: inout ByteSlice) {
+        var commands: [Command] = []
+        do throws(AmqpError) {
+            while readsFrames, let frame = try frames.next(from: &rest) {
+                if let command = try handle(frame) { commands.append(command) }
+            }
+            forward(commands)
+        } catch {
+            forward(commands)
+            // After a frame error the frame boundaries are lost, so close-ok cannot be read.
+            fail(error, awaitsResponse: error.code != .frameError)
+        }
+    }
+
+    private var readsFrames: Bool {
+        switch state {
+        case .handshake, .open, .closing: true
+        case .awaitingHeader, .closed: false
+        }
+    }
+
+    private func readProtocolHeader(_ bytes: inout ByteSlice) {
+        guard case .awaitingHeader(let first) = state else { return }
+        let header = first + bytes.prefix(Frame.protocolHeader.count - first.count).array
+        bytes = bytes.dropFirst(header.count - first.count)
+        guard header.count == Frame.protocolHeader.count else {
+            state = .awaitingHeader(header)
+            return
+        }
+        guard header == Frame.protocolHeader.array else {
+            log("a client of the AMQP listener speaks another protocol; expected AMQP 0-9-1 without TLS")
+            send([.bytes(Frame.protocolHeader)])
+            return closeAfterSending()
+        }
+        state = .handshake
+        send([
+            .bytes(
+                Handshake.start(
+                    cluster: server.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))
+        ])
+    }
+
+    /// Returns the command that the frame completes, if the engine must handle it.
+    private func handle(_ frame: Frame) throws(AmqpError) -> Command? {
+        if case .closing = state {
+            guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else {
+                return nil
+            }
+            if case .close = method.kind { send([.bytes(Frame.method(method.responseId, on: 0))]) }
+            if method.id == .connectionClose || method.id == .connectionCloseOk {
+                closeAfterSending()
+            }
+            return nil
+        }
+        guard handshake.isComplete || frame.channel == 0 && frame.kind != .contentHeader else {
+            throw AmqpError(.unexpectedFrame, explanation: "a frame for a channel before the connection is open")
+        }
+        guard let command = try assembler.add(frame) else { return nil }
+        guard case .handshake = state else { return command }
+        switch try handshake.handle(command) {
+        case .send(let response):
+            if handshake.isComplete, server.node.sessionEnd <= loop.now {
+                throw AmqpError(
+                    .connectionForced,
+                    explanation: "this broker is out of contact with the cluster: connect to another one")
+            }
+            send([.bytes(response)])
+        case .authenticate(let credentials): authenticate(credentials)
+        case .nothing: break
+        }
+        frames.maxFrame = handshake.parameters.maxFrame
+        if handshake.isComplete, case .handshake = state { open() }
+        return nil
+    }
+
+    private func authenticate(_ credentials: Accounts.ClientCredentials?) {
+        guard let credentials else {
+            return refuse("expected the mechanism PLAIN, AMQPLAIN or EXTERNAL, with a response of its form")
+        }
+        let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
+        switch Accounts(server.replicas).authenticate(credentials, principal: transport.principal, isLocal: isLocal) {
+        case .accepted(let user): send([.bytes(handshake.completeAuthentication(user))])
+        case .refused(let reason): refuse(reason)
+        case .needsVerification(let user, let verify):
+            let session = Confined(self, to: loop)
+            server.node.environment.pool.run {
+                let isAccepted = verify()
+                session.confinement.post {
+                    guard case .handshake = session.value.state else { return }
+                    guard isAccepted else { return session.value.refuse(Accounts.wrongPassword) }
+                    session.value.send([.bytes(session.value.handshake.completeAuthentication(user))])
+                }
+            }
+        }
+    }
+
+    /// Fails authentication after a delay that slows down password guessing.
+    private func refuse(_ reason: String) {
+        let error = handshake.refuse(reason)
+        let delay = server.node.configuration.int("connection.failed.authentication.delay.ms")
+        state = .closed
+        setTimer(.milliseconds(delay)) { session in
+            session.state = .handshake
+            session.fail(error)
+        }
+    }
+
+    private func open() {
+        state = .open
+        var parameters = handshake.parameters
+        parameters.origin = ClientOrigin(
+            peer: transport.remoteAddress, local: transport.localAddress,
+            isEncrypted: connection.listener.name != "AMQP",
+            mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
+            properties: handshake.properties,
+            time: server.node.wallClock)
+        let id = connection.number
+        let session = Confined(self, to: loop)
+        server.post { [parameters] engine in
+            engine.add(
+                AmqpConnectionState(id: id, parameters: parameters, engine: engine) { output in
+                    session.confinement.post { session.value.handleOutput(output) }
+                })
+        }
+        scheduleHeartbeat()
+    }
+
+    private func postToEngine(_ step: @escaping @Sendable (AmqpConnectionState) -> Void) {
+        let id = connection.number
+        server.post { $0.client(id).map(step) }
+    }
+
+    /// Forwards complete commands to the engine and reserves memory for partial ones.
+    private func forward(_ commands: [Command]) {
+        guard !connection.isClosed else { return }
+        let byteCount = commands.reduce(0) { $0 + $1.byteCount }
+        // A blocked connection must not reserve memory that others could use.
+        let expected = readsFrames && !isBlocked ? max(assembler.expectedBytes, frames.expectedBytes) : 0
+        if !commands.isEmpty { postToEngine { $0.receive(commands) } }
+        if byteCount > 0 || expected != expectedBytes {
+            unhandledBytes += byteCount
+            expectedBytes = expected
+            connection.hold(byteCount)
+            if expected > 0 { _ = connection.expect(expected) }
+            connection.memory.release(0)
+        }
+        resume()
+    }
+
+    func resume() {
+        connection.admitPartial()
+        let limit = targetsMultipleQueues ? AmqpSession.maxUnhandledBytes.spread : AmqpSession.maxUnhandledBytes.usual
+        connection.adjustReading(canTakeMore: unhandledBytes < limit && !isBlocked, isIdle: unhandledBytes == 0)
+    }
+
+    // MARK: Sending
+
+    private func handleOutput(_ output: ClientOutput) {
+        guard case .open = state else { return }
+        unhandledBytes -= output.handledBytes
+        isBlocked = output.isBlocked
+        targetsMultipleQueues = output.targetsMultipleQueues
+        connection.memory.release(output.handledBytes)
+        unreportedBytes += output.chunks.reduce(0) { $0 + $1.count }
+        send(output.chunks)
+        switch output.end {
+        case .closed: closeAfterSending()
+        case .failed(let error): fail(error)
+        case nil: sent()
+        }
+        forward([])
+    }
+
+    private func send(_ chunks: [Outgoing]) {
+        guard !chunks.isEmpty, !connection.isClosed else { return }
+        connection.countSent(chunks.reduce(0) { $0 + $1.count }, at: loop.now)
+        hasSent = true
+        transport.send(chunks)
+    }
+
+    func sent() {
+        let count = unreportedBytes - transport.unsentCount
+        guard count >= AmqpSession.sentReportBytes, case .open = state else { return }
+        connection.countProgress(at: loop.now)
+        unreportedBytes -= count
+        postToEngine { $0.countSent(count) }
+    }
+
+    // MARK: Timers
+
+    private func setTimer(_ delay: Duration?, action: @escaping (AmqpSession) -> Void = { _ in }) {
+        if let timer { loop.cancel(timer) }
+        guard let delay, !connection.isClosed else {
+            timer = nil
+            return
+        }
+        timer = loop.schedule(at: loop.now + delay) { [weak self] in self.map(action) }
+    }
+
+    /// Sends a heartbeat in each half interval without other output. Closes the connection after two intervals without
+    /// input.
+    private func scheduleHeartbeat() {
+        hasSent = false
+        setTimer(handshake.heartbeat > .zero ? handshake.heartbeat / 2 : nil) { session in
+            // Don't count missed heartbeats while backpressure has paused reads.
+            if session.connection.isReading { session.silentCount += 1 }
+            guard session.silentCount <= 4 else {
+                return session.connection.close("the AMQP client has sent no heartbeats")
+            }
+            if !session.hasSent, session.transport.unsentCount == 0 { session.send([.bytes(Frame.heartbeat)]) }
+            session.scheduleHeartbeat()
+        }
+    }
+
+    // MARK: Closing
+
+    private func log(_ text: String, pairs: [(String, String)] = []) {
+        connection.owner.logger.warning(
+            "connection", message: text, fields: [("peer", "\(transport.remoteAddress)")] + pairs,
+            atMostEvery: .seconds(10))
+    }
+
+    private func fail(_ error: AmqpError, awaitsResponse: Bool = true) {
+        if case .closing = state { return closeAfterSending() }
+        guard readsFrames else { return }
+        log("closed an AMQP connection", pairs: [("reason", handshake.refusalReason ?? error.text)])
+        if handshake.acceptsClose { send([.bytes(Frame.close(error, on: 0))]) }
+        guard handshake.acceptsClose, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
+        detachFromEngine(.closing)
+        isBlocked = false
+        assembler = CommandAssembler()
+        connection.memory.release(exchange(&unhandledBytes, with: 0))
+        forward([])
+    }
+
+    private func closeAfterSending() {
+        guard !connection.isClosed else { return }
+        detachFromEngine(.closed)
+        transport.closeAfterSending()
+    }
+
+    private func detachFromEngine(_ next: State) {
+        if case .open = state { postToEngine { $0.end() } }
+        state = next
+        setTimer(AmqpSession.closeTimeout) {
+            $0.connection.close("the AMQP client has not finished closing it in time")
+        }
+    }
+
+    func drain() {
+        if case .open = state {
+            send([
+                .bytes(
+                    Frame.close(
+                        AmqpError(
+                            .connectionForced, explanation: "broker forced connection closure with reason 'shutdown'"),
+                        on: 0))
+            ])
+        }
+        closeAfterSending()
+    }
+
+    func closed(_ reason: CloseReason) { connection.end() }
+
+    func end() {
+        detachFromEngine(.closed)
+        connection.memory.release(exchange(&unhandledBytes, with: 0))
+    }
+}

@@ -1,0 +1,182 @@
+// AMQP authentication and virtual host access. Cluster users authenticate against SCRAM credentials, PLAIN listener
+// passwords or a certificate. There are also AMQP-only users, stored as definitions, and one default user, `guest`
+// unless configured otherwise. A secured node has no implicit `guest`: see `GuestAccess`.
+//
+// Thread-safe.
+
+import Acl
+import Authorization
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+import Security
+
+struct Accounts: Sendable {
+    /// The credentials that a client presents.
+    enum ClientCredentials {
+        case password(user: ShortString, [UInt8])
+        /// The certificate of the connection.
+        case certificate
+    }
+
+    enum AuthenticationOutcome {
+        case accepted(ShortString)
+        /// The reason is logged but not sent to the client.
+        case refused(String)
+        /// The closure verifies the password. It takes milliseconds, so run it on the thread pool.
+        case needsVerification(ShortString, @Sendable () -> Bool)
+    }
+
+    static let wrongPassword = "the user is unknown, or the password is wrong"
+
+    private let replicas: ReplicaService
+
+    init(_ replicas: ReplicaService) { self.replicas = replicas }
+
+    private var configuration: NodeConfiguration { replicas.node.configuration }
+    private var configuredDefaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
+    /// Empty if there is none.
+    private var defaultUser: String {
+        configuredDefaultUser == "guest" && guestAccess == .disabled ? "" : configuredDefaultUser
+    }
+    var defaultHost: ShortString { ShortString((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
+
+    var guestAccess: GuestAccess {
+        guard configuration.isSecured else { return .unsecuredNode }
+        if configuredDefaultUser == "guest", configuration.hasExplicitDefaultUser { return .configured }
+        let isUndecided = !configuredDefaultUser.isEmpty && replicas.image.guestPolicy == .legacy
+        return isUndecided && hasGuestAccount ? .legacy : .disabled
+    }
+
+    /// Whether `guest` has a way to log in, provided that `guestAccess` allows it.
+    var hasGuestAccount: Bool {
+        if definition(of: "guest")?["password_hash"]?.string?.isEmpty == false { return true }
+        guard configuredDefaultUser == "guest" else { return false }
+        guard let access = replicas.node.access else { return true }
+        return access.policy.superUsers.contains(Principal(user: "guest"))
+            || ["/", defaultHost].contains { hasPermissions("guest", in: $0) }
+    }
+
+    /// A SCRAM or PLAIN user named `guest` was created on purpose, and is never disabled.
+    func isDisabled(_ user: ShortString) -> Bool {
+        user == "guest" && guestAccess == .disabled && !hasClusterPassword(user)
+    }
+
+    /// `principal` comes from TLS. `isLocal` is true if the client is on the node's machine.
+    func authenticate(_ credentials: ClientCredentials, principal: Principal, isLocal: Bool) -> AuthenticationOutcome {
+        guard case .password(let user, let password) = credentials else {
+            return principal == .anonymous
+                ? .refused("EXTERNAL needs a certificate") : .accepted(ShortString(truncating: principal.name))
+        }
+        guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else {
+            return .refused(Accounts.wrongPassword)
+        }
+        guard !isDisabled(user) else { return .refused(GuestAccess.disabledReason) }
+        guard name != "guest" || isLocal || configuration.bool("martlet.amqp.guest.remote") else {
+            return .refused(
+                "guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
+        }
+        let image = replicas.image
+        for mechanism in ScramMechanism.allCases {
+            guard let stored = image.scramCredential(mechanism.rawValue, user: name) else { continue }
+            return .needsVerification(user) { Accounts.matches(password, stored: stored, mechanism: mechanism) }
+        }
+        let listed = plainUsers.compactMap { $0[name] }
+        if listed.isEmpty, !hasFixedPassword(user), let hash = definition(of: user)?["password_hash"]?.string {
+            return SaltedPassword(base64: hash)?.matches(password) ?? false
+                ? .accepted(user) : .refused(Accounts.wrongPassword)
+        }
+        let defaultPasswords =
+            name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
+        guard (listed + defaultPasswords).contains(where: { constantTimeEquals(Array($0.utf8), password) }) else {
+            return .refused(Accounts.wrongPassword)
+        }
+        guard
+            defaultPasswords.isEmpty || isTrusted(user)
+                || ["/", defaultHost].contains(where: { hasPermissions(user, in: $0) })
+        else {
+            return .refused(
+                "\(name) cannot log in at a node with an authorizer before it has rights: martlet amqp rights set")
+        }
+        return .accepted(user)
+    }
+
+    private static func matches(_ password: [UInt8], stored: UserScramCredentialRecord, mechanism: ScramMechanism)
+        -> Bool
+    {
+        let salt = stored.salt.array
+        let iterations = Int(stored.iterations)
+        guard let text = String(validating: password, as: UTF8.self),
+            let salted = try? mechanism.salted(text, salt: salt, iterations: iterations),
+            let given = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
+        else { return false }
+        return constantTimeEquals(given.storedKey, stored.storedKey.array)
+    }
+
+    /// The passwords of each listener with PLAIN.
+    private var plainUsers: [[String: String]] {
+        configuration.saslListeners.compactMap { configuration.jaasEntry($0, mechanism: "PLAIN")?.users }
+    }
+
+    private func definition(of user: ShortString) -> FieldTable? {
+        replicas.image.amqpDefinition(DefinitionKey(.user, host: "", name: user).text).flatMap { FieldTable(text: $0) }
+    }
+
+    /// The users that log in without a definition.
+    var otherUsers: Set<ShortString> {
+        let names = replicas.image.scramCredentials.map(\.name) + plainUsers.flatMap(\.keys) + [defaultUser]
+        return Set(names.filter { !$0.isEmpty }.map { ShortString(truncating: $0) })
+    }
+
+    func isDefault(_ user: ShortString) -> Bool { !user.isEmpty && user.bytes.elementsEqual(defaultUser.utf8) }
+
+    /// Whether the configuration or `martlet user` sets the password, so that no definition can.
+    func hasFixedPassword(_ user: ShortString) -> Bool {
+        hasClusterPassword(user)
+            || isDefault(user) && configuration.origin(of: "martlet.amqp.default.password") != .defaultValue
+    }
+
+    func hasClusterPassword(_ user: ShortString) -> Bool {
+        ScramMechanism.allCases.contains { replicas.image.scramCredential($0.rawValue, user: user.description) != nil }
+            || plainUsers.contains { $0[user.description] != nil }
+    }
+
+    /// The user's management tags. A trusted user defaults to administrator.
+    func tags(of user: ShortString) -> [String] {
+        definition(of: user)?["tags"]?.items.compactMap(\.string)
+            ?? (isTrusted(user) ? [ApiUser.Role.administrator.rawValue] : [])
+    }
+
+    /// Whether the user has full access wherever no permissions are set: a super user or, without an authorizer, the
+    /// default user.
+    func isTrusted(_ user: ShortString) -> Bool {
+        guard let access = replicas.node.access else { return isDefault(user) }
+        // An AMQP-only user must not gain the privileges of a super user with the same name.
+        return access.policy.superUsers.contains(Principal(user: user.description))
+            && (hasFixedPassword(user) || definition(of: user)?["password_hash"]?.string?.isEmpty ?? true)
+    }
+
+    private func hasPermissions(_ user: ShortString, in host: ShortString) -> Bool {
+        replicas.image.amqpDefinition(DefinitionKey(.rights, host: host, name: user).text) != nil
+    }
+
+    func exists(host: ShortString) -> Bool {
+        host == "/" || host == defaultHost
+            || replicas.image.amqpDefinition(DefinitionKey(.host, host: host).text) != nil
+    }
+
+    /// Returns an error if the authenticated user may not access the virtual host.
+    func admissionError(_ parameters: ConnectionParameters) -> AmqpError? {
+        guard exists(host: parameters.virtualHost) else {
+            return AmqpError(.notAllowed, explanation: "vhost \(parameters.virtualHost) not found")
+        }
+        guard !parameters.isTrusted, !hasPermissions(parameters.user, in: parameters.virtualHost) else { return nil }
+        return AmqpError(
+            .notAllowed,
+            explanation: "access to vhost '\(parameters.virtualHost)' refused for user '\(parameters.user)'")
+    }
+}

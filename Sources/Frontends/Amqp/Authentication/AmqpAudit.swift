@@ -1,0 +1,75 @@
+// Writes the authorization decisions of AMQP connections and the management API to the node's audit log.
+
+import Acl
+import Authorization
+import Basics
+import MetadataService
+
+/// Where a request came from, as the audit log names it.
+struct AuditSource: Sendable {
+    var host: String
+    var listener: String
+    var clientId = ""
+}
+
+/// The audit log for one user and connection. Any thread may call.
+struct AmqpAudit: Sendable {
+    enum Resource {
+        case login
+        case virtualHost(ShortString)
+        case queue(ShortString, in: ShortString)
+        case exchange(ShortString, in: ShortString)
+        /// A path of the management API, without its query.
+        case path(String)
+    }
+
+    let log: AuditLog
+    let user: ShortString
+    let source: AuditSource
+
+    func record(_ operation: String, resource: Resource, request: String, isAllowed: Bool, rule: String) {
+        let (type, name, virtualHost): (String, String, ShortString?) =
+            switch resource {
+            case .login: ("LISTENER", source.listener, nil)
+            case .virtualHost(let name): ("VHOST", name.description, name)
+            case .queue(let name, let host): ("QUEUE", name.description, host)
+            case .exchange(let name, let host): ("EXCHANGE", name.description, host)
+            case .path(let path): ("MANAGEMENT_API", path, nil)
+            }
+        var entry = AuditEntry(
+            principal: Principal(user: user.description), operation: operation, resourceType: type, resource: name,
+            isAllowed: isAllowed)
+        entry.virtualHost = virtualHost?.description
+        entry.rule = rule
+        entry.request = request
+        entry.host = source.host
+        entry.clientId = source.clientId
+        entry.listener = source.listener
+        log.record(entry)
+    }
+
+    /// Without `martlet.audit.log` this records nothing: unauthenticated clients must not be able to flood the node's
+    /// log.
+    func recordRefusedLogin(request: String, reason: String) {
+        if log.isConfigured { record("LOGIN", resource: .login, request: request, isAllowed: false, rule: reason) }
+    }
+}
+
+/// The methods that need a permission, by their names in the AMQP specification.
+enum AuditedMethod: String {
+    case exchangeDeclare = "exchange.declare"
+    case exchangeDelete = "exchange.delete"
+    case exchangeBind = "exchange.bind"
+    case exchangeUnbind = "exchange.unbind"
+    case queueDeclare = "queue.declare"
+    case queueBind = "queue.bind"
+    case queueUnbind = "queue.unbind"
+    case queuePurge = "queue.purge"
+    case queueDelete = "queue.delete"
+    case basicConsume = "basic.consume"
+    case basicPublish = "basic.publish"
+    case basicGet = "basic.get"
+
+    /// Whether clients send the method for every message. Each connection audits only its first use on a resource.
+    var isPerMessage: Bool { self == .basicPublish || self == .basicGet }
+}

@@ -1,0 +1,303 @@
+// The consuming side of a channel: consumers, prefetch, deliveries and acknowledgements.
+
+import Basics
+import Bytes
+import Configuration
+import Environment
+import MetadataService
+import Monitoring
+
+extension AmqpChannel {
+    // MARK: Consumers
+
+    func setPrefetch(size: UInt32, count: Int, isGlobal: Bool, method: ClientMethod) throws(AmqpError) {
+        guard size == 0 else { throw AmqpError(.notImplemented, explanation: "prefetch_size!=0 (\(size))") }
+        let previousGlobal = prefetch.all
+        prefetch = isGlobal ? (prefetch.each, count) : (count, 0)
+        respond(to: method)
+        let updatesConsumers = !isGlobal && client.parameters.appliesQosToExistingConsumers
+        guard prefetch.all != previousGlobal || updatesConsumers else { return }
+        for consumer in consumers.values.sorted(by: { $0.options.id < $1.options.id }) {
+            if updatesConsumers, count > 0 || !consumer.isStreamConsumer { consumer.ownPrefetch = count }
+            consumer.applyPrefetch()
+            consumer.handle.send(.setPrefetch(consumer: consumer.options.id, prefetch: consumer.options.prefetch))
+        }
+        deliverParked()
+    }
+
+    func consume(_ subscription: Subscription, method: ClientMethod) throws(AmqpError) {
+        let tag = subscription.tag.isEmpty ? engine.makeName("amq.ctag-") : subscription.tag
+        guard consumers[tag] == nil, replies?.tag != tag else {
+            throw AmqpError(.notAllowed, explanation: "attempt to reuse consumer tag '\(tag)'")
+        }
+        guard subscription.queue != AmqpChannel.replyQueue else {
+            return try consumeReplies(subscription, tag: tag, method: method)
+        }
+        let queue = try queue(subscription.queue, for: .basicConsume)
+        let consumer = try Consumer(subscription, tag: tag, channel: self, queue: queue)
+        try engine.requireMemory(Consumer.memoryBytes)
+        sendRequest(.consume(consumer.options), of: queue, method: method) { [self] response throws(AmqpError) in
+            guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
+            switch response.rejection {
+            case .exclusiveUse: throw AmqpError(.accessRefused, explanation: "\(queue.title) in exclusive use")
+            case .tooManyConsumers:
+                throw AmqpError(
+                    .preconditionFailed,
+                    explanation: "\(queue.title) has \(QueueLeaders.maxConsumers) consumers, and can have no more")
+            case nil: break
+            }
+            guard isOpen else { return consumer.handle.remove(consumer: consumer.options.id) }
+            (consumer.options.start, consumers[tag]) = (.offset(response.start), consumer)
+            engine.definitionMemory.used += Consumer.memoryBytes
+            consumer.handle.add(consumer)
+            respond(to: method) { $0.write(name: tag) }
+        }
+    }
+
+    private func consumeReplies(_ subscription: Subscription, tag: ShortString, method: ClientMethod) throws(AmqpError)
+    {
+        guard !subscription.needsAcknowledgements else {
+            throw AmqpError(.preconditionFailed, explanation: "reply consumer cannot acknowledge")
+        }
+        guard replies == nil else { throw AmqpError(.preconditionFailed, explanation: "reply consumer already set") }
+        let address = engine.makeName("\(AmqpChannel.replyPrefix)\(engine.nodeId).")
+        (replies, virtualHost.replyChannels[address]) = ((tag, address), self)
+        respond(to: method) { $0.write(name: tag) }
+    }
+
+    func endReplies() { if let address = replies.take()?.address { virtualHost.replyChannels[address] = nil } }
+
+    /// Handles basic.cancel. Unacked deliveries stay with the channel. An unknown tag is not an error.
+    func cancel(_ tag: ShortString, method: ClientMethod) {
+        if replies?.tag == tag { endReplies() }
+        guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(name: tag) } }
+        remove(consumer)
+        let finish = suspend(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
+        consumer.handle.sendRequest(.sync, within: .seconds(5), completion: finish)
+    }
+
+    /// The queue of `consumer` was deleted.
+    func handleQueueDeleted(_ consumer: Consumer) {
+        remove(consumer)
+        if client.parameters.supportsCancelNotify { pendingCancelTags.append(consumer.tag) }
+        if !isSuspended { sendCancels() }
+    }
+
+    func sendCancels() {
+        for tag in exchange(&pendingCancelTags, with: []) where isOpen && consumers[tag] == nil {
+            client.send(
+                Frame.method(.basicCancel, on: number) {
+                    $0.write(name: tag)
+                    $0.write(bits: true)
+                })
+        }
+    }
+
+    func remove(_ consumer: Consumer) {
+        consumers[consumer.tag] = nil
+        engine.definitionMemory.used -= Consumer.memoryBytes
+        consumer.handle.remove(consumer: consumer.options.id)
+        touch(consumer.handle)
+        for (entry, _) in parked.filter({ $0.consumer === consumer }) {
+            client.countParked(-entry.message.memoryBytes)
+            consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .unsent)
+        }
+        parked.removeAll { $0.consumer === consumer }
+    }
+
+    // MARK: Deliveries
+
+    private var hasCapacity: Bool { prefetch.all == 0 || consumerUnackedCount < prefetch.all }
+
+    /// Handles a delivery from the queue leader, parking it if the channel's global prefetch is reached.
+    func receive(_ entry: QueuedMessage, for consumer: Consumer) {
+        if consumer.isStreamConsumer {
+            consumer.options.start = .offset(entry.id + 1)
+            guard consumer.matchesFilter(entry.message) else {
+                return consumer.handle.dispose(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
+            }
+        }
+        guard consumer.needsAcknowledgements, !hasCapacity else { return deliver(entry, to: consumer) }
+        parked.append((entry, consumer))
+        client.countParked(entry.message.memoryBytes)
+    }
+
+    private func deliverParked() {
+        while hasCapacity, let (entry, consumer) = parked.popFirst() {
+            client.countParked(-entry.message.memoryBytes)
+            deliver(entry, to: consumer)
+        }
+    }
+
+    private func deliver(_ entry: QueuedMessage, to consumer: Consumer) {
+        recordDelivery(
+            entry, of: consumer.handle, consumer: consumer.options.id, needsAck: consumer.needsAcknowledgements)
+        send(
+            .basicDeliver, message: entry.message,
+            properties: properties(of: entry, in: consumer.handle.queue)
+        ) {
+            $0.write(name: consumer.tag)
+            writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
+        }
+    }
+
+    /// Assigns the next delivery tag and tracks the message as unacked, or settles it in auto-ack mode.
+    private func recordDelivery(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, needsAck: Bool) {
+        lastTag += 1
+        delivered.add(1, at: engine.loop.now)
+        engine.count(consumer == 0 ? (needsAck ? .got : .gotAsDone) : (needsAck ? .delivered : .deliveredAsDone))
+        if entry.isRedelivered { engine.count(.redelivered) }
+        guard needsAck else {
+            touch(handle)
+            return handle.dispose(entry.id, consumer: consumer, disposition: .acknowledged)
+        }
+        unacked[lastTag] = Delivery(
+            tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: engine.loop.now)
+        if consumer != 0 { consumerUnackedCount += 1 }
+        guard let timer = consumerTimeoutTimer else { return checkConsumerTimeout() }
+        if let queueTimeout = handle.queue.settings.consumerTimeout,
+            queueTimeout < (timer.time - engine.loop.now).wholeMilliseconds
+        {
+            engine.loop.cancel(timer.token)
+            checkConsumerTimeout()
+        }
+    }
+
+    /// A reply is delivered at most once: a client that does not read loses it.
+    func deliverReply(_ message: Message) {
+        guard let replies, client.acceptsReplies else { return }
+        lastTag += 1
+        send(.basicDeliver, message: message) {
+            $0.write(name: replies.tag)
+            writeDeliveryFields(of: message, isRedelivered: false, to: &$0)
+        }
+    }
+
+    func get(from name: ShortString, needsAcknowledgement: Bool, method: ClientMethod) throws(AmqpError) {
+        let queue = try queue(name, for: .basicGet)
+        guard queue.declared.kind != .stream else {
+            throw AmqpError(.notImplemented, explanation: "basic.get not supported by stream queues \(queue.title)")
+        }
+        guard queue.declared.kind != .quorum || !queue.declared.hasSingleActiveConsumer else {
+            throw AmqpError(
+                .resourceLocked,
+                explanation:
+                    "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer"
+            )
+        }
+        sendRequest(.get, of: queue, method: method) { [self] response throws(AmqpError) in
+            guard let response else { throw AmqpError(.notFound, explanation: "no \(queue.title)") }
+            guard let entry = response.entry else {
+                engine.count(.gotNothing)
+                return isOpen
+                    ? client.send(Frame.method(.basicGetEmpty, on: number) { $0.write(name: "") }) : ()
+            }
+            let handle = engine.handle(of: queue)
+            guard isOpen else { return handle.dispose(entry.id, consumer: 0, disposition: .unsent) }
+            handle.trackUnacked(entry.ref, consumer: 0)
+            recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
+            send(.basicGetOk, message: entry.message, properties: properties(of: entry, in: queue)) {
+                writeDeliveryFields(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
+                $0.writeInteger(UInt32(clamping: response.readyCount))
+            }
+        }
+    }
+
+    private func writeDeliveryFields(of message: Message, isRedelivered: Bool, to writer: inout ByteWriter) {
+        writer.writeInteger(lastTag)
+        writer.write(bits: isRedelivered)
+        writer.write(name: message.exchange)
+        writer.write(name: message.keys[0])
+    }
+
+    /// Adds `x-delivery-count` for quorum queues and `x-stream-offset` for streams. Returns nil if nothing changes.
+    private func properties(of entry: QueuedMessage, in queue: QueueDefinition) -> ByteSlice? {
+        let kind = queue.declared.kind
+        guard kind == .stream || kind == .quorum && entry.requeueCount > 0,
+            var properties = try? Properties(entry.message.properties)
+        else { return nil }
+        var headers = properties.headers ?? [:]
+        if kind == .stream {
+            headers["x-stream-offset"] = .long(Int(entry.id))
+            properties[.deliveryMode] = properties[.deliveryMode] ?? ShortString([1])
+        } else {
+            headers["x-delivery-count"] = .long(entry.requeueCount)
+        }
+        properties.headers = headers
+        return properties.encoded
+    }
+
+    /// Closes the channel if a message stays unacked too long, because it keeps all later messages on disk.
+    private func checkConsumerTimeout() {
+        let defaultTimeout = engine.node.configuration.int("martlet.amqp.consumer.timeout.ms")
+        let ends = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
+            let limit = min(
+                delivery.handle.queue.settings.consumerTimeout ?? (defaultTimeout == 0 ? .max : defaultTimeout),
+                Message.maxTtlMilliseconds)
+            return (time: delivery.time + .milliseconds(limit), limit: limit)
+        }
+        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else {
+            consumerTimeoutTimer = nil
+            return
+        }
+        guard end <= engine.loop.now else {
+            // Check periodically: a policy may shorten the timeout, and a later delivery may use the default.
+            let delay = min(
+                end - engine.loop.now, .milliseconds(defaultTimeout == 0 ? 60_000 : min(defaultTimeout, 60_000)))
+            consumerTimeoutTimer = (engine.after(delay) { [self] in checkConsumerTimeout() }, engine.loop.now + delay)
+            return
+        }
+        client.fail(
+            self,
+            error: AmqpError(
+                .preconditionFailed,
+                explanation:
+                    "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
+                    + " martlet.amqp.consumer.timeout.ms or the consumer-timeout of the queue"))
+    }
+
+    // MARK: Acknowledgements
+
+    func acknowledge(_ acknowledgement: Acknowledgement) throws(AmqpError) {
+        let deliveries: [Delivery]
+        if acknowledgement.isMultiple, acknowledgement.tag == 0 || unacked[acknowledgement.tag] != nil {
+            deliveries = takeUnacked(upTo: acknowledgement.tag == 0 ? lastTag : acknowledgement.tag)
+        } else if let delivery = unacked.removeValue(forKey: acknowledgement.tag) {
+            deliveries = [delivery]
+        } else {
+            throw AmqpError(.preconditionFailed, explanation: "unknown delivery tag \(acknowledgement.tag)")
+        }
+        guard mode == .transactional else { return settle(deliveries, outcome: acknowledgement.outcome) }
+        if !deliveries.isEmpty { uncommittedAcknowledgements.append((deliveries, acknowledgement.outcome)) }
+    }
+
+    func recover(requeues: Bool, method: ClientMethod) throws(AmqpError) {
+        guard requeues else { throw AmqpError(.notImplemented, explanation: "requeue=false") }
+        respond(to: method)
+        settle(takeUnacked(upTo: lastTag), outcome: .requeued)
+    }
+
+    /// Removes the deliveries up to `tag`, and returns them in their order.
+    func takeUnacked(upTo tag: UInt64) -> [Delivery] {
+        guard tag >= firstUnackedTag else { return [] }
+        let tags =
+            tag - firstUnackedTag < unacked.count
+            ? Array(firstUnackedTag...tag) : unacked.keys.filter { $0 <= tag }.sorted()
+        firstUnackedTag = tag + 1
+        return tags.compactMap { unacked.removeValue(forKey: $0) }
+    }
+
+    func settle(_ deliveries: [Delivery], outcome: Acknowledgement.Outcome) {
+        let disposition: Disposition =
+            outcome == .acknowledged
+            ? .acknowledged
+            : outcome == .rejected ? .rejected : client.parameters.requeuesAsUndelivered ? .unsent : .requeued
+        if outcome == .acknowledged { engine.count(.acknowledged, count: deliveries.count) }
+        for delivery in deliveries {
+            if delivery.consumer != 0 { consumerUnackedCount -= 1 }
+            delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition: disposition)
+            touch(delivery.handle)
+        }
+        deliverParked()
+    }
+}

@@ -1,0 +1,491 @@
+// The engine's side of an open AMQP connection: pending commands, channels, permission checks, flow control, and the
+// output for its `AmqpSession`.
+//
+// Owner: the queue loop.
+
+import Authorization
+import Basics
+import Bytes
+import DataPath
+import Environment
+import Monitoring
+
+/// The parameters negotiated in the handshake.
+struct ConnectionParameters: Sendable {
+    var user: ShortString = ""
+    var virtualHost: ShortString = "/"
+    /// The user has full access wherever no explicit permissions are set.
+    var isTrusted = false
+    var maxFrame = 0
+    var maxChannels = 0
+    /// The client accepts basic.cancel from the broker.
+    var supportsCancelNotify = false
+    /// The client accepts connection.blocked.
+    var supportsBlockedNotify = false
+    /// The client expects basic.qos to apply to existing consumers, as kombu does with every broker except RabbitMQ.
+    /// Celery raises the prefetch for each scheduled task.
+    var appliesQosToExistingConsumers = false
+    /// The client may set any `user-id` property.
+    var isImpersonator = false
+    /// The client only moves or inspects messages, so its requeues do not count as deliveries.
+    var requeuesAsUndelivered = false
+    /// Nil for an internal connection of the management API.
+    var origin: ClientOrigin?
+    /// Nil if the audit log already has the request that opened this connection.
+    var audit: AmqpAudit?
+}
+
+/// Connection details for the management API.
+struct ClientOrigin: Sendable {
+    let peer: SocketAddress
+    let local: SocketAddress
+    let isEncrypted: Bool
+    let mechanism: ShortString
+    let heartbeatSeconds: Int
+    let properties: FieldTable
+    let time: Timestamp
+}
+
+/// Output from the engine to a session.
+struct ClientOutput: Sendable {
+    enum End: Sendable {
+        /// The client has closed the connection, and `chunks` end with the response.
+        case closed
+        case failed(AmqpError)
+    }
+
+    var chunks: [Outgoing] = []
+    /// Bytes of completed commands.
+    var handledBytes = 0
+    var isBlocked = false
+    /// The last two publishes went to different queues.
+    var targetsMultipleQueues = false
+    var end: End?
+}
+
+final class AmqpConnectionState {
+    /// Unsent bytes at which leaders get no more credit.
+    private static let creditPauseBytes = 256 << 10
+    /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it
+    /// reads goes on.
+    private static let maxUnsentBytes = 2 * CommandAssembler.maxBodyBytes + (8 << 20)
+    /// Leaders get credit in steps of this size.
+    private static let creditStep = 64 << 10
+    /// Shorter frames are coalesced, because each chunk has about 150 bytes of overhead.
+    private static let minChunkBytes = 4096
+    private static let maxCachedPermissions = 1000
+
+    private struct Permission: Hashable {
+        let kind: Permissions.Kind
+        let subject: Destination
+        let method: AuditedMethod
+    }
+
+    let id: UInt64
+    let parameters: ConnectionParameters
+    let engine: AmqpEngine
+    let virtualHost: VirtualHost
+    var exclusiveQueues: [Uuid] = []
+    private let onOutput: (ClientOutput) -> Void
+    private var channels: [UInt16: AmqpChannel] = [:]
+    /// Commands that wait for memory, or for the client to read. The session bounds their bytes.
+    private var backlog: ArraySlice<Command> = []
+    private var output: ClientOutput?
+    /// Channels with confirms to send.
+    private var confirming: [AmqpChannel] = []
+    /// Bytes for the client that the session has not reported as sent.
+    private var unsentBytes = 0
+    /// Bytes of deliveries parked by the channels.
+    private var parkedBytes = 0
+    /// Bytes of pending publishes. After the connection closes, they count against the engine's message memory.
+    private var publishingBytes = 0
+    /// The first target queue of each of the last two publishes.
+    private var targets: (last: Uuid?, before: Uuid?)
+    /// Delivered bytes not yet credited back to each leader.
+    private var pendingCredit: [NodeId: Int] = [:]
+    /// A cache of granted permissions, valid for one revision.
+    private var allowed: (revision: Int, permissions: Set<Permission>) = (0, [])
+    private(set) var isBlocked = false
+    private var isPostponed = false
+    /// The client has closed the connection, and waits for the response.
+    private var isClosing = false
+    private var hasEnded = false
+
+    /// `onOutput` passes output to the session.
+    init(id: UInt64, parameters: ConnectionParameters, engine: AmqpEngine, onOutput: @escaping (ClientOutput) -> Void) {
+        self.id = id
+        self.parameters = parameters
+        self.engine = engine
+        self.onOutput = onOutput
+        virtualHost = engine.table.host(parameters.virtualHost)
+    }
+
+    var acceptsReplies: Bool { unsentBytes < AmqpConnectionState.maxUnsentBytes }
+    var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
+
+    func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == engine.nodeId && queue.home?.owner == id }
+
+    /// Whether frames may still be sent on the channel.
+    func has(_ channel: AmqpChannel) -> Bool {
+        channels[channel.number] === channel && (channel.isOpen || channel.isSuspended || isClosing)
+    }
+
+    // MARK: Permissions
+
+    /// Throws unless the user has the permission, and writes the decision to the audit log.
+    func require(_ kind: Permissions.Kind, subject: Destination, for method: AuditedMethod) throws(AmqpError) {
+        let granted = virtualHost.permissions[parameters.user]
+        let isAudited = parameters.audit?.log.isConfigured ?? false
+        if granted == nil, parameters.isTrusted, !isAudited { return }
+        if allowed.revision != virtualHost.permissionsRevision
+            || allowed.permissions.count > AmqpConnectionState.maxCachedPermissions
+        {
+            allowed = (virtualHost.permissionsRevision, [])
+        }
+        let permission = Permission(kind: kind, subject: subject, method: method)
+        guard !allowed.permissions.contains(permission) else { return }
+        let isAllowed = granted?.allows(kind, name: subject.permissionName) ?? parameters.isTrusted
+        audit(
+            permission, isAllowed: isAllowed,
+            rule: granted == nil && isAllowed ? "default or super user" : "vhost permissions")
+        guard isAllowed else {
+            let title = if case .queue = subject { ResourceTitle.queue } else { ResourceTitle.exchange }
+            throw AmqpError(
+                .accessRefused,
+                explanation:
+                    "\(kind) access to \(title(subject.permissionName, virtualHost.name)) refused for user '\(parameters.user)'"
+            )
+        }
+        if method.isPerMessage || !isAudited { allowed.permissions.insert(permission) }
+    }
+
+    /// Throws unless the user may publish or bind with these keys.
+    func require(_ kind: Permissions.Kind, keys: [ShortString], of name: ShortString, for method: AuditedMethod)
+        throws(AmqpError)
+    {
+        guard !virtualHost.topicPermissions.isEmpty,
+            let granted = virtualHost.topicPermissions[[parameters.user, name]],
+            let exchange = virtualHost.exchanges[name], exchange.kind == .topic,
+            let key = keys.first(where: { !granted.allows(kind, name: $0) })
+        else { return }
+        audit(
+            Permission(kind: kind, subject: .exchange(name), method: method), isAllowed: false,
+            rule: "topic permissions")
+        throw AmqpError(
+            .accessRefused,
+            explanation: "\(kind) access to topic '\(key)' in \(exchange.title) refused for user '\(parameters.user)'")
+    }
+
+    private func audit(_ permission: Permission, isAllowed: Bool, rule: String) {
+        let name = permission.subject.permissionName
+        let resource: AmqpAudit.Resource =
+            if case .queue = permission.subject { .queue(name, in: virtualHost.name) } else {
+                .exchange(name, in: virtualHost.name)
+            }
+        parameters.audit?.record(
+            "\(permission.kind)".uppercased(), resource: resource, request: permission.method.rawValue,
+            isAllowed: isAllowed, rule: rule)
+    }
+
+    /// Closes the connection if its virtual host was deleted or its user has lost access to it.
+    func checkAdmission() {
+        guard let error = Accounts(engine.context.replicas).admissionError(parameters) else { return }
+        forceClose(error.explanation)
+    }
+
+    // MARK: Fencing
+
+    /// Closes the connection with 320, after which client libraries reconnect.
+    func forceClose(_ reason: String) { end(.failed(AmqpError(.connectionForced, explanation: reason))) }
+
+    private var consumers: [Consumer] { channels.values.flatMap(\.consumers.values) }
+
+    /// Whether the connection owns or consumes one of the queues.
+    func uses(anyOf queues: Set<Uuid>) -> Bool {
+        exclusiveQueues.contains(where: queues.contains) || consumers.contains { queues.contains($0.handle.queue.id) }
+    }
+
+    func holdsMessage(of handle: QueueHandle, from offset: Int64) -> Bool {
+        channels.values.contains { channel in
+            let deliveries = channel.unacked.values + channel.uncommittedAcknowledgements.flatMap(\.deliveries)
+            return deliveries.contains { $0.handle === handle && $0.id >= offset }
+                || channel.parked.contains { entry, consumer in consumer.handle === handle && entry.id >= offset }
+        }
+    }
+
+    /// Whether the connection has a queue or a lock that ends when its broker is fenced.
+    var hasExclusiveState: Bool {
+        exclusiveQueues.contains { engine.table.queues[$0] != nil }
+            || consumers.contains { consumer in
+                let queue = consumer.handle.queue
+                return consumer.options.isExclusive || queue.declaration.isAutoDelete
+                    || queue.home?.node == engine.nodeId
+            }
+    }
+
+    // MARK: From the session
+
+    func receive(_ commands: [Command]) {
+        backlog += commands
+        processCommands()
+    }
+
+    func countSent(_ count: Int) {
+        unsentBytes -= count
+        processCommands()
+        giveCredit(from: AmqpConnectionState.creditStep)
+    }
+
+    /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
+    func end(_ reason: ClientOutput.End? = nil) {
+        guard !hasEnded else { return }
+        hasEnded = true
+        backlog = []
+        engine.messageMemory.used += publishingBytes
+        for channel in sortedChannels { remove(channel) }
+        discardQueues {}
+        giveCredit(from: 1)
+        engine.remove(self)
+        if let reason { updateOutput { $0.end = reason } }
+    }
+
+    private func discardQueues(completion: @escaping () -> Void) {
+        engine.writer.discard(
+            exchange(&exclusiveQueues, with: []).compactMap { engine.table.queues[$0] }, completion: completion)
+    }
+
+    /// Sends close-ok once the connection's effects are visible to other clients.
+    private func close(_ method: ClientMethod) {
+        isClosing = true
+        var remaining = channels.count + 1
+        let finish = { [self] in
+            remaining -= 1
+            guard remaining == 0 else { return }
+            discardQueues { [self] in
+                guard !hasEnded else { return }
+                for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
+                end(.closed)
+                send(Frame.method(method.responseId, on: 0))
+            }
+        }
+        for channel in sortedChannels { channel.end(completion: finish) }
+        finish()
+    }
+
+    // MARK: Commands
+
+    private func processCommands() {
+        let lastStep = engine.routingSteps + AmqpEngine.routingStepsPerIteration
+        while !isBlocked, !isPostponed, !isClosing, unsentBytes < AmqpConnectionState.maxUnsentBytes,
+            let command = backlog.first
+        {
+            guard engine.routingSteps < lastStep else { return postpone() }
+            if case .close = command.method.kind, channels.values.contains(where: \.isSuspended) { return }
+            if let channel = channels[command.channel], channel.isSuspended {
+                channel.backlog.append(backlog.removeFirst())
+                continue
+            }
+            if command.content != nil, let alarm = engine.alarm { return block(alarm) }
+            backlog.removeFirst()
+            do throws(AmqpError) {
+                if try handle(command) { countHandled(command.byteCount) }
+            } catch {
+                countHandled(command.byteCount)
+                fail(channels[command.channel], error: error.at(command.method.id))
+            }
+        }
+        if backlog.isEmpty { backlog = [] }
+    }
+
+    private func postpone() {
+        guard !isPostponed else { return }
+        isPostponed = true
+        engine.postpone(self)
+    }
+
+    /// Continues after yielding the event loop.
+    func proceed() {
+        isPostponed = false
+        processCommands()
+    }
+
+    /// Resumes the commands that were queued behind a suspended method.
+    func resume(_ commands: [Command]) {
+        guard !hasEnded else { return }
+        backlog.insert(contentsOf: commands, at: backlog.startIndex)
+        if !backlog.isEmpty { postpone() }
+    }
+
+    private func countHandled(_ byteCount: Int) { updateOutput { $0.handledBytes += byteCount } }
+
+    func beginPublish(_ byteCount: Int, to queue: Uuid?) {
+        publishingBytes += byteCount
+        targets = (queue, targets.last)
+    }
+
+    func finishPublish(_ byteCount: Int) {
+        publishingBytes -= byteCount
+        if hasEnded { engine.messageMemory.used -= byteCount } else { countHandled(byteCount) }
+    }
+
+    /// Returns whether the command's memory can be released now.
+    private func handle(_ command: Command) throws(AmqpError) -> Bool {
+        let number = command.channel
+        let method = command.method
+        switch (method.kind, number) {
+        case (.close, 0): close(method)
+        case (.updateSecret, 0): send(Frame.method(method.responseId, on: 0))
+        case (_, 0): throw AmqpError(.channelError, explanation: "unexpected method in connection state running")
+        case (.openChannel, _): try open(number)
+        default:
+            if let channel = channels[number] { return try channel.handle(command) }
+            // Both sides may have closed the channel simultaneously.
+            guard case .closeChannelOk = method.kind else {
+                throw AmqpError(.channelError, explanation: "expected 'channel.open'")
+            }
+        }
+        return true
+    }
+
+    private func open(_ number: UInt16) throws(AmqpError) {
+        guard channels[number] == nil else { throw AmqpError(.channelError, explanation: "second 'channel.open' seen") }
+        guard channels.count < parameters.maxChannels else {
+            throw AmqpError(
+                .notAllowed,
+                explanation:
+                    "number of channels opened (\(channels.count)) has reached the negotiated channel_max (\(parameters.maxChannels))"
+            )
+        }
+        try engine.requireMemory(AmqpChannel.memoryBytes)
+        engine.definitionMemory.used += AmqpChannel.memoryBytes
+        channels[number] = AmqpChannel(number, client: self)
+        if parameters.origin != nil { engine.count(.channelOpened) }
+        send(Frame.method(.channelOpenOk, on: number) { $0.write(long: []) })
+    }
+
+    /// Closes the channel for a soft error, and the connection for any other.
+    func fail(_ channel: AmqpChannel?, error: AmqpError) {
+        guard !error.isHard, let channel else { return end(.failed(error)) }
+        channel.sendConfirms()
+        channel.release()
+        send(Frame.close(error, on: channel.number))
+    }
+
+    /// Releases the channel and frees its number.
+    func remove(_ channel: AmqpChannel) {
+        guard channels[channel.number] === channel else { return }
+        channel.sendConfirms()
+        channels[channel.number] = nil
+        engine.definitionMemory.used -= AmqpChannel.memoryBytes
+        if parameters.origin != nil { engine.count(.channelClosed) }
+        channel.release()
+    }
+
+    // MARK: Flow control
+
+    /// Records a delivery whose bytes must be credited back to the leader.
+    func addPendingCredit(_ memoryBytes: Int, to leader: NodeId) {
+        pendingCredit[leader, default: 0] += memoryBytes
+        if pendingCredit[leader, default: 0] >= AmqpConnectionState.creditStep { updateOutput { _ in } }
+    }
+
+    func countParked(_ memoryBytes: Int) {
+        parkedBytes += memoryBytes
+        updateOutput { _ in }
+    }
+
+    private func giveCredit(from minimum: Int) {
+        guard
+            unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < CommandAssembler.maxBodyBytes
+                || hasEnded
+        else { return }
+        for (leader, count) in pendingCredit.filter({ $0.value >= minimum }).sorted(by: { $0.key < $1.key }) {
+            pendingCredit[leader] = nil
+            engine.peerTransport.send(.credit(client: id, byteCount: count), to: leader)
+        }
+    }
+
+    private func block(_ reason: ShortString) {
+        isBlocked = true
+        updateOutput { _ in }
+        // Avoid a deadlock: the commits would wait behind this publish, which waits for the memory that their
+        // transactions hold.
+        for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && engine.messageMemory.isExceeded {
+            fail(channel, error: AmqpChannel.transactionTooLarge.at(.basicPublish))
+        }
+        if parameters.supportsBlockedNotify {
+            send(Frame.method(.connectionBlocked, on: 0) { $0.write(name: reason) })
+        }
+        engine.block(self)
+    }
+
+    func unblock() {
+        isBlocked = false
+        updateOutput { _ in }
+        if parameters.supportsBlockedNotify { send(Frame.method(.connectionUnblocked, on: 0)) }
+        processCommands()
+    }
+
+    // MARK: To the session
+
+    func send(_ frame: ByteSlice) { send([.bytes(frame)]) }
+
+    func send(_ chunks: [Outgoing]) {
+        for chunk in chunks { unsentBytes += chunk.count }
+        updateOutput { $0.chunks += chunks }
+    }
+
+    private func updateOutput(_ body: (inout ClientOutput) -> Void) {
+        if output == nil { engine.markDirty(self) }
+        var changed = output.take() ?? ClientOutput()
+        body(&changed)
+        output = changed
+    }
+
+    func scheduleConfirms(_ channel: AmqpChannel) {
+        confirming.append(channel)
+        updateOutput { _ in }
+    }
+
+    func flush() {
+        for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
+        giveCredit(from: AmqpConnectionState.creditStep)
+        guard var due = output.take() else { return }
+        (due.isBlocked, due.chunks) = (isBlocked, AmqpConnectionState.joined(due.chunks))
+        due.targetsMultipleQueues = targets.last != targets.before
+        onOutput(due)
+    }
+
+    private static func joined(_ chunks: [Outgoing]) -> [Outgoing] {
+        var joined: [Outgoing] = []
+        var rest = chunks[...]
+        while let first = rest.first {
+            let short = rest.prefix { $0.count < minChunkBytes }
+            rest = rest.dropFirst(max(short.count, 1))
+            guard short.count > 1 else {
+                joined.append(first)
+                continue
+            }
+            var writer = ByteWriter(capacity: short.reduce(0) { $0 + $1.count })
+            for case .bytes(let bytes) in short { writer.write(bytes) }
+            joined.append(.bytes(writer.finishSlice()))
+        }
+        return joined
+    }
+}
+
+extension Destination {
+    fileprivate var permissionName: ShortString {
+        switch self {
+        case .exchange(""): "amq.default"
+        case .exchange(let name), .queue(let name): name
+        }
+    }
+}
+
+extension Array {
+    /// The elements starting at index `count` and wrapping around.
+    func rotated(by count: Int) -> ArraySlice<Element> {
+        isEmpty ? [] : self[(count % self.count)...] + self[..<(count % self.count)]
+    }
+}

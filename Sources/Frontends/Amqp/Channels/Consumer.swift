@@ -1,0 +1,105 @@
+// A consumer on the broker that its client is connected to, including its stream offset and filter arguments.
+
+import Basics
+import MetadataService
+
+final class Consumer {
+    static let memoryBytes = 512
+    private static let streamArguments: [ShortString] = [
+        "x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered",
+    ]
+
+    let tag: ShortString
+    let channel: AmqpChannel
+    let handle: QueueHandle
+    let needsAcknowledgements: Bool
+    /// A summary of the arguments, for the management API.
+    let arguments: FieldTable
+    /// Kept current, because they are sent again to each new leader.
+    var options: ConsumerOptions
+    /// The per-consumer prefetch limit. Zero means unlimited.
+    var ownPrefetch: Int
+    /// The values of `x-stream-filter-value` that it gets; empty for all messages.
+    private var filter: [FieldValue] = []
+    private var matchesUnfiltered = false
+
+    init(_ subscription: Subscription, tag: ShortString, channel: AmqpChannel, queue: QueueDefinition) throws(AmqpError)
+    {
+        let arguments = subscription.arguments
+        let kind = queue.declared.kind
+        self.tag = tag
+        self.channel = channel
+        handle = channel.engine.handle(of: queue)
+        self.arguments = FieldTable(Array(arguments.summary.fields.prefix(4)))
+        needsAcknowledgements = subscription.needsAcknowledgements
+        ownPrefetch = channel.prefetch.each
+        let given = QueueArguments(arguments, of: queue.declaration)
+        try given.refuse(kind == .stream ? ["x-priority"] : Consumer.streamArguments, for: kind)
+        options = ConsumerOptions(
+            id: channel.engine.nextSerial(), client: channel.client.id, prefetch: 0,
+            priority: try given.number("x-priority", in: .min ... .max) ?? 0,
+            isExclusive: subscription.isExclusive && kind == .classic)
+        applyPrefetch()
+        guard kind != .stream || ownPrefetch > 0 else {
+            throw AmqpError(
+                .preconditionFailed, explanation: "consumer prefetch count is not set for stream \(queue.title)")
+        }
+        guard kind == .classic || channel.prefetch.all == 0 else {
+            throw AmqpError(.notImplemented, explanation: "\(queue.title) does not support global qos")
+        }
+        guard kind == .stream else { return }
+        guard needsAcknowledgements else {
+            throw AmqpError(
+                .notImplemented, explanation: "automatic acknowledgement not supported by stream \(queue.title)")
+        }
+        guard let start = Consumer.start(arguments["x-stream-offset"], now: channel.engine.node.wallClock) else {
+            throw given.invalid(
+                "x-stream-offset", reason: "expected first, last, next, an offset, a timestamp, or a time such as 1h")
+        }
+        options.start = start
+        if case .array(let values) = arguments["x-stream-filter"] {
+            filter = values
+        } else {
+            filter = [arguments["x-stream-filter"]].compactMap(\.self)
+        }
+        matchesUnfiltered = arguments["x-stream-match-unfiltered"]?.isTrue ?? false
+    }
+
+    private static func start(_ value: FieldValue?, now: Timestamp) -> StreamStart? {
+        switch value {
+        case nil: .next
+        case .text where value?.string == "next": .next
+        case .text where value?.string == "first": .offset(0)
+        case .text where value?.string == "last": .last
+        case .integer(let offset, _): .offset(offset)
+        case .opaque(let bytes, UInt8(ascii: "T")):
+            .time(Timestamp(milliseconds: Int64(min(bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }, 1 << 40)) * 1000))
+        default:
+            value?.name.flatMap(QueueSettings.age).map { .time(Timestamp(milliseconds: now.milliseconds - Int64($0))) }
+        }
+    }
+
+    var isStreamConsumer: Bool { handle.queue.declared.kind == .stream }
+
+    /// Recomputes the effective prefetch from the consumer and channel limits.
+    func applyPrefetch() {
+        options.prefetch = needsAcknowledgements ? [ownPrefetch, channel.prefetch.all].filter { $0 > 0 }.min() ?? 0 : 0
+    }
+
+    func matchesFilter(_ message: Message) -> Bool {
+        guard !filter.isEmpty else { return true }
+        return (try? Properties(message.properties))?.headers?["x-stream-filter-value"].map(filter.contains)
+            ?? matchesUnfiltered
+    }
+}
+
+/// An unacked delivery on a channel.
+struct Delivery {
+    let tag: UInt64
+    /// The message's ID in its queue.
+    let id: Int64
+    let handle: QueueHandle
+    /// The id of its consumer; 0 after a basic.get.
+    let consumer: Int64
+    let time: Instant
+}

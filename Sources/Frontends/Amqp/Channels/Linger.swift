@@ -1,0 +1,60 @@
+// Briefly delays fast publishers' messages so that they share batches, like Kafka's `linger.ms`. A batch costs a write,
+// a sync and event-loop iterations, several times the cost of a message, and a publisher that alternates between many
+// queues would otherwise need one per message. Lingering messages are flushed together, in rounds.
+//
+// Rule: a channel lingers only while it keeps 90% of its publish rate (see `Pace`).
+//
+// Owner: the queue loop.
+
+import Basics
+import Configuration
+import Environment
+import MetadataService
+
+final class Linger {
+    private unowned let engine: AmqpEngine
+    private let maxTime: Duration
+    /// The queues with messages in this round.
+    private var handles: [QueueHandle] = []
+    private var count = 0
+    private var memoryBytes = 0
+    private var start = Instant.distantFuture
+    private var timer: TimerToken?
+    /// When a message last started lingering.
+    private(set) var lastWait = Instant(nanoseconds: 0)
+
+    init(_ engine: AmqpEngine) {
+        self.engine = engine
+        maxTime = .milliseconds(engine.node.configuration.int("martlet.amqp.linger.ms"))
+    }
+
+    /// A round is longer for each of its queues, since each needs a batch of its own.
+    private var deadline: Instant { start + min(maxTime, .microseconds(2750 + 250 * handles.count)) }
+    private var isFull: Bool { count >= 16 + 4 * handles.count || memoryBytes >= QueueAppender.maxBatchBytes }
+
+    /// Adds a message to the current round.
+    func add(_ message: Message, of handle: QueueHandle) {
+        lastWait = engine.loop.now
+        if handles.isEmpty { start = lastWait }
+        if !exchange(&handle.isLingering, with: true) { handles.append(handle) }
+        count += 1
+        memoryBytes += message.memoryBytes
+        if isFull { finish() } else if timer == nil { scheduleFlush() }
+    }
+
+    private func scheduleFlush() {
+        guard engine.loop.now < deadline else { return finish() }
+        timer = engine.after(deadline - engine.loop.now) { [self] in scheduleFlush() }
+    }
+
+    /// Ends the round and flushes its queues.
+    func finish() {
+        if let timer = timer.take() { engine.loop.cancel(timer) }
+        count = 0
+        memoryBytes = 0
+        for handle in exchange(&handles, with: []) {
+            handle.isLingering = false
+            handle.flushWithoutLinger()
+        }
+    }
+}

@@ -1,0 +1,218 @@
+// An idempotent producer from one broker to one queue. One batch is in flight at a time, and later messages accumulate
+// in the next. A batch is retried with the same producer ID and sequence until a leader reports its outcome.
+//
+// Rule: after abandoning a batch that may have been stored, get a new producer ID. Reusing it would make the log
+// discard the next batch as a duplicate.
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import Environment
+import MetadataService
+import Records
+
+/// The outcome of a publish, ordered from best to worst.
+enum PublishOutcome: Comparable {
+    case stored
+    /// The queue is full.
+    case rejected
+    /// The message may or may not be stored.
+    case failed
+}
+
+/// Limits the bytes in flight to each broker. Each batch is a copy, and one message may go to thousands of queues.
+final class InFlightByteLimiter {
+    private static let maxBytes = 32 << 20
+
+    private var bytesInFlight: [NodeId: Int] = [:]
+    private var waiting: [NodeId: [QueueHandle]] = [:]
+
+    /// If this returns false, `handle` is flushed once capacity is available.
+    func hasCapacity(for node: NodeId, else handle: QueueHandle) -> Bool {
+        guard bytesInFlight[node, default: 0] >= InFlightByteLimiter.maxBytes else { return true }
+        if !exchange(&handle.isAwaitingCapacity, with: true) { waiting[node, default: []].append(handle) }
+        return false
+    }
+
+    func acquire(_ memoryBytes: Int, for node: NodeId) { bytesInFlight[node, default: 0] += memoryBytes }
+
+    func release(_ memoryBytes: Int, for node: NodeId) {
+        bytesInFlight[node, default: 0] -= memoryBytes
+        guard bytesInFlight[node, default: 0] < InFlightByteLimiter.maxBytes / 2 else { return }
+        for handle in waiting.removeValue(forKey: node) ?? [] {
+            handle.isAwaitingCapacity = false
+            handle.markDue()
+        }
+    }
+}
+
+final class QueueAppender {
+    /// The size limit for a batch of more than one message.
+    static let maxBatchBytes = 256 << 10
+
+    private typealias Item = (message: Message, then: (PublishOutcome) -> Void)
+
+    private struct InFlightBatch {
+        let number: Int64
+        let items: [Item]
+        /// The leader whose response is pending.
+        var receiver: NodeId?
+        var mayBeStored = false
+
+        var memoryBytes: Int { items.reduce(0) { $0 + $1.message.memoryBytes } }
+    }
+
+    private unowned let handle: QueueHandle
+    private var waiting: Deque<Item> = []
+    private var inFlight: InFlightBatch?
+    /// Whether an attempt before the last one may have stored the batch in flight.
+    private var earlierAttemptMayBeStored = false
+    private var producerId: Int64?
+    private var sequence: Int32 = 0
+    /// Waiting for a producer ID or a retry backoff.
+    private var isPausing = false
+    private(set) var lastProgress = Instant.distantFuture
+    private(set) var addedCount = 0
+    private(set) var finishedCount = 0
+    /// The first this many added messages must not linger.
+    private var urgentCount = 0
+    /// The leader cannot store the batch now.
+    private(set) var isStalled = false
+
+    init(_ handle: QueueHandle) { self.handle = handle }
+
+    private var engine: AmqpEngine { handle.engine }
+    var hasMessages: Bool { finishedCount < addedCount }
+
+    func add(_ message: Message, completion: @escaping (PublishOutcome) -> Void) {
+        if !hasMessages { lastProgress = engine.loop.now }
+        waiting.append((message, completion))
+        addedCount += 1
+    }
+
+    /// Marks all messages added so far for immediate sending.
+    func flushWithoutLinger() { urgentCount = addedCount }
+
+    /// Stops waiting for a response to the in-flight batch, so that it can be resent.
+    func cancelAttempt() {
+        guard let sent = inFlight, let receiver = sent.receiver else { return }
+        inFlight?.receiver = nil
+        engine.inFlightLimiter.release(sent.memoryBytes, for: receiver)
+    }
+
+    func flush() {
+        guard inFlight != nil || finishedCount < urgentCount else { return }
+        guard let leader = handle.leader, !isPausing, inFlight?.receiver == nil else { return }
+        guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
+        guard engine.inFlightLimiter.hasCapacity(for: leader, else: handle) else { return }
+        var next = inFlight ?? InFlightBatch(number: engine.nextSerial(), items: takeBatch())
+        let memoryBytes = next.memoryBytes
+        engine.inFlightLimiter.acquire(memoryBytes, for: leader)
+        var builder = RecordBatchBuilder(capacity: memoryBytes)
+        if let producerId {
+            builder.producerId = producerId
+            builder.producerEpoch = 0
+            builder.baseSequence = sequence
+        }
+        let time = engine.node.wallClock
+        let headers = Message.headers(for: handle.queue)
+        for item in next.items { item.message.append(to: &builder, at: time, adding: headers) }
+        guard let batch = try? builder.finish() else { preconditionFailure("a batch of messages is never too large") }
+        handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
+        earlierAttemptMayBeStored = next.mayBeStored
+        next.receiver = leader
+        next.mayBeStored = true
+        inFlight = next
+    }
+
+    private func takeBatch() -> [Item] {
+        var memoryBytes = 0
+        let count = waiting.prefix { item in
+            memoryBytes += item.message.memoryBytes
+            return memoryBytes <= QueueAppender.maxBatchBytes
+        }.count
+        let items = Array(waiting.prefix(max(1, count)))
+        waiting.removeFirst(items.count)
+        return items
+    }
+
+    private func fetchProducerId() {
+        isPausing = true
+        engine.producerIds.next { [self, handle] id in
+            producerId = id
+            sequence = 0
+            guard id != nil else { return pause(.milliseconds(100)) }
+            isPausing = false
+            handle.markDue()
+        }
+    }
+
+    private func pause(_ time: Duration) {
+        isPausing = true
+        isStalled = true
+        engine.after(time) { [self, handle] in
+            isPausing = false
+            handle.markDue()
+        }
+    }
+
+    func receive(_ result: QueueAppendResult, for number: Int64) {
+        guard let items = inFlight?.items, inFlight?.number == number else { return }
+        cancelAttempt()
+        if case .diskFull = result {
+            engine.diskAlarms.insert(handle.queue.id)
+        } else {
+            engine.diskAlarms.remove(handle.queue.id)
+        }
+        switch result {
+        case .retry: return pause(.milliseconds(50))
+        case .diskFull:
+            // The disk alarm blocks publishers indefinitely, so do not time out.
+            lastProgress = engine.loop.now
+            inFlight?.mayBeStored = earlierAttemptMayBeStored
+            return pause(.milliseconds(500))
+        case .stored:
+            sequence = BatchHeader.sequence(sequence, advancedBy: Int32(clamping: items.count))
+            completeBatch(items, outcome: .stored)
+        case .full(let fitting) where !earlierAttemptMayBeStored:
+            let fits = Set(fitting)
+            for index in items.indices.reversed() where fits.contains(index) { waiting.prepend(items[index]) }
+            completeBatch(items.indices.filter { !fits.contains($0) }.map { items[$0] }, outcome: .rejected)
+        case .full, .failed: failBatch(items, reason: "its leader refuses them; see the limits of its topic")
+        }
+    }
+
+    private func completeBatch(_ items: [Item], outcome: PublishOutcome) {
+        cancelAttempt()
+        inFlight = nil
+        isStalled = false
+        lastProgress = engine.loop.now
+        finishedCount += items.count
+        for item in items { item.then(outcome) }
+    }
+
+    private func failBatch(_ items: [Item], reason: String) {
+        producerId = nil
+        engine.diskAlarms.remove(handle.queue.id)
+        engine.logger.warning(
+            "connection", message: "gave up AMQP messages for a queue; publishers that ask for confirms get basic.nack",
+            fields: [("queue", "\(handle.queue.name)"), ("count", "\(items.count)"), ("reason", reason)],
+            atMostEvery: .seconds(10))
+        completeBatch(items, outcome: .failed)
+    }
+
+    private func takeAll() -> [Item] { (inFlight?.items ?? []) + exchange(&waiting, with: []) }
+
+    /// Fails all messages if none has completed within the timeout.
+    func expire() {
+        guard hasMessages, engine.loop.now - lastProgress >= QueueHandle.timeout else { return }
+        failBatch(takeAll(), reason: "it has no leader, or fewer replicas in sync than min.insync.replicas")
+    }
+
+    /// The queue was deleted.
+    func end() {
+        engine.diskAlarms.remove(handle.queue.id)
+        completeBatch(takeAll(), outcome: .stored)
+    }
+}

@@ -1,0 +1,234 @@
+// The definitions of all virtual hosts at one metadata offset, updated incrementally.
+//
+// Orphaned definitions are garbage: they have no effect, and `DefinitionWriter` removes them from the log. These are
+// bindings without a source or destination, temporary queues whose broker was fenced or restarted, and auto-delete
+// exchanges that lost their last binding.
+//
+// Owner: the queue loop.
+
+import Basics
+import ClusterImage
+import Configuration
+import ReplicaManagement
+
+final class DefinitionTable {
+    /// The effects of a metadata update.
+    struct Changes {
+        /// Queues that are new, gone, or may have other settings or leaders.
+        var queues: Set<Uuid> = []
+        var permissionsChanged = false
+    }
+
+    private typealias Entry = (text: String, key: DefinitionKey, value: String)
+
+    private(set) var hosts: [ShortString: VirtualHost] = [:]
+    private(set) var queues: [Uuid: QueueDefinition] = [:]
+    /// Keys to remove, with their values.
+    private(set) var garbage: [String: String] = [:]
+    /// Approximate memory use.
+    private(set) var memoryBytes = 0
+    /// The last applied image.
+    private var image: ClusterImage?
+    private var changes = Changes()
+    /// Virtual hosts, users, policies and permissions as management API objects, by encoded key.
+    private var stored: [String: (key: DefinitionKey, object: FieldTable)] = [:]
+
+    var endOffset: Offset { image?.endOffset ?? .zero }
+
+    /// Returns the virtual host, creating an entry if needed. The handshake checks its existence in the metadata.
+    func host(_ name: ShortString) -> VirtualHost {
+        if let known = hosts[name] { return known }
+        let created = VirtualHost(name)
+        hosts[name] = created
+        return created
+    }
+
+    func value(_ key: String) -> String? { image?.amqpDefinition(key) }
+
+    func keys(_ kind: DefinitionKey.Kind) -> [DefinitionKey] {
+        stored.filter { $0.value.key.kind == kind }.sorted { $0.key < $1.key }.map(\.value.key)
+    }
+    func object(_ key: DefinitionKey) -> FieldTable? { stored[key.text]?.object }
+    func objects(_ kind: DefinitionKey.Kind) -> [FieldTable] { keys(kind).compactMap(object) }
+
+    func apply(_ view: ClusterView) -> Changes {
+        let previous = exchange(&image, with: view.image)
+        // A node's first views are not consecutive, so their difference must be computed.
+        let changed = previous.map {
+            view.changes.since == $0.endOffset ? view.changes : ImageChanges(from: $0, to: view.image)
+        }
+        var removed: [Entry] = []
+        var added: [Entry] = []
+        for shard in changed?.groups.filter(DefinitionShard.isShard) ?? view.image.definitionShards {
+            let before = previous?.configuration(.group, name: shard) ?? [:]
+            let after = view.image.configuration(.group, name: shard)
+            removed += before.compactMap { key, value in
+                after[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) }
+            }
+            added += after.compactMap { key, value in
+                before[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) }
+            }
+        }
+        for entry in removed { remove(entry) }
+        if previous?.brokers != view.image.brokers {
+            for queue in queues.values where !hasLiveHomeBroker(queue) { abandon(queue) }
+        }
+        let topics = changed.map { view.changed.union($0.topics) } ?? Set(view.image.topics.keys)
+        // A deleted topic frees its name first.
+        for id in topics where view.image.topics[id] == nil { updateTopic(id, name: nil) }
+        for id in topics { if let topic = view.image.topics[id] { updateTopic(id, name: topic.name) } }
+        for entry in added where entry.key.kind != .binding { add(entry) }
+        for entry in added where entry.key.kind == .binding { add(entry) }
+        for name in Set((removed + added).filter { [.policy, .operatorPolicy].contains($0.key.kind) }.map(\.key.host)) {
+            applyPolicies(host(name))
+        }
+        return exchange(&changes, with: Changes())
+    }
+
+    private func add(_ entry: Entry) {
+        let host = host(entry.key.host)
+        let name = entry.key.name
+        let table = FieldTable(text: entry.value) ?? [:]
+        if let fields = entry.key.fields { stored[entry.text] = (entry.key, fields + table) }
+        switch entry.key.kind {
+        case .user: break
+        case .host: host.defaultQueueType = table["default_queue_type"]
+        case .operatorPolicy: host.operatorPolicies[name] = try? Policy(table)
+        case .topicRights: host.topicPermissions[entry.key.names] = Permissions(topics: table, of: name, in: host.name)
+        case .policy: host.policies[name] = try? Policy(table)
+        case .rights: change(permissions: try? Permissions(table), of: name, in: host)
+        case .exchange:
+            guard host.exchanges[name] == nil, let id = table.id,
+                let exchange = try? Exchange(ExchangeDeclaration(entry.key, table: table), id: id)
+            else { return }
+            host.exchanges[name] = exchange
+            memoryBytes += exchange.memoryBytes
+            host.applyPolicy(to: exchange)
+        case .queue:
+            guard let queue = QueueDefinition(temporary: table), queue.key == entry.text else { return }
+            if hasLiveHomeBroker(queue), host.queues[name] == nil {
+                insert(queue)
+            } else {
+                garbage[entry.text] = entry.value
+            }
+        case .binding:
+            guard let binding = entry.key.binding else { return }
+            guard host.endpointIds(of: binding) == entry.value, let source = host.exchanges[binding.source],
+                (try? source.add(binding)) != nil
+            else {
+                garbage[entry.text] = entry.value
+                return
+            }
+            host.incoming[binding.destination, default: []].insert(binding)
+            memoryBytes += binding.memoryBytes
+            garbage[entry.text] = nil
+            if source.declaration.isAutoDelete { garbage[source.key] = nil }
+        }
+    }
+
+    private func remove(_ entry: Entry) {
+        let host = host(entry.key.host)
+        let name = entry.key.name
+        stored[entry.text] = nil
+        switch entry.key.kind {
+        case .user: break
+        case .host:
+            host.defaultQueueType = nil
+            changes.permissionsChanged = true
+        case .operatorPolicy: host.operatorPolicies[name] = nil
+        case .topicRights: host.topicPermissions[entry.key.names] = nil
+        case .policy: host.policies[name] = nil
+        case .rights: change(permissions: nil, of: name, in: host)
+        case .exchange:
+            guard let exchange = host.exchanges[name], exchange.id != .zero,
+                exchange.id != FieldTable(text: value(entry.text) ?? "")?.id
+            else { break }
+            host.exchanges[name] = nil
+            memoryBytes -= exchange.memoryBytes
+            for binding in exchange.bindings + (host.incoming[.exchange(name)] ?? []) { unbind(binding, in: host) }
+        case .queue: if let queue = host.queues[name], queue.home != nil { remove(queue) }
+        case .binding: if let binding = entry.key.binding { unbind(binding, in: host) }
+        }
+        garbage[entry.text] = nil
+    }
+
+    private func change(permissions: Permissions?, of user: ShortString, in host: VirtualHost) {
+        (host.permissions[user], host.permissionsRevision, changes.permissionsChanged) = (
+            permissions, host.permissionsRevision + 1, true
+        )
+    }
+
+    /// Deactivates the binding, and marks it as garbage if it is still in the log.
+    private func unbind(_ binding: Binding, in host: VirtualHost) {
+        guard host.incoming[binding.destination]?.remove(binding) != nil else { return }
+        if host.incoming[binding.destination]?.isEmpty ?? false { host.incoming[binding.destination] = nil }
+        memoryBytes -= binding.memoryBytes
+        let key = DefinitionKey(binding, in: host.name).text
+        markGarbage(key)
+        guard let source = host.exchanges[binding.source] else { return }
+        source.remove(binding)
+        if source.declaration.isAutoDelete, !source.isBound, FieldTable(text: value(source.key) ?? "")?.id == source.id
+        {
+            markGarbage(source.key)
+        }
+    }
+
+    private func markGarbage(_ key: String) { garbage[key] = value(key) }
+
+    // MARK: Queues
+
+    private func hasLiveHomeBroker(_ queue: QueueDefinition) -> Bool {
+        queue.home.map { home in image?.brokers[home.node].map { !$0.isFenced && $0.epoch == home.epoch } ?? false }
+            ?? true
+    }
+
+    private func abandon(_ queue: QueueDefinition) {
+        remove(queue)
+        markGarbage(queue.key)
+    }
+
+    private func updateTopic(_ id: Uuid, name: String?) {
+        let created = name.flatMap { name in
+            name.hasPrefix("queue")
+                ? QueueDefinition(topic: name, id: id, values: image?.configuration(.topic, name: name) ?? [:]) : nil
+        }
+        if let known = queues[id] {
+            guard let created, created.declared.kind == known.declared.kind, known.home == nil else {
+                return remove(known)
+            }
+            known.declared = created.declared
+            host(known.declaration.host).applyPolicy(to: known)
+            changes.queues.insert(id)
+        } else if let created {
+            // Two brokers declared the same name concurrently.
+            if let conflicting = host(created.declaration.host).queues[created.name] { abandon(conflicting) }
+            insert(created)
+        }
+    }
+
+    private func insert(_ queue: QueueDefinition) {
+        let host = host(queue.declaration.host)
+        host.queues[queue.name] = queue
+        queues[queue.id] = queue
+        memoryBytes += queue.memoryBytes
+        host.applyPolicy(to: queue)
+        changes.queues.insert(queue.id)
+    }
+
+    private func remove(_ queue: QueueDefinition) {
+        let host = host(queue.declaration.host)
+        host.queues[queue.name] = nil
+        queues[queue.id] = nil
+        memoryBytes -= queue.memoryBytes
+        for binding in host.incoming[.queue(queue.name)] ?? [] { unbind(binding, in: host) }
+        changes.queues.insert(queue.id)
+    }
+
+    private func applyPolicies(_ host: VirtualHost) {
+        for exchange in host.exchanges.values { host.applyPolicy(to: exchange) }
+        for queue in host.queues.values {
+            host.applyPolicy(to: queue)
+            changes.queues.insert(queue.id)
+        }
+    }
+}

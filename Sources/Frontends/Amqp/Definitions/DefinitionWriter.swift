@@ -1,0 +1,213 @@
+// Commits definition changes through the controller and waits until every broker has applied them. Otherwise a publish
+// on another broker right after bind-ok could be silently lost.
+//
+// Owner: the queue loop.
+
+import Basics
+import Configuration
+import Environment
+import KafkaProtocol
+import MetadataService
+import Monitoring
+
+final class DefinitionWriter {
+    private static let timeout = Duration.seconds(30)
+    /// How long a removal waits for a broker that does not respond. Missing a removal loses no message.
+    private static let removalTimeout = Duration.seconds(1)
+    /// Removals in one change. The controller takes 10,000 records at once.
+    private static let maxRemovals = 4000
+
+    /// Waits for brokers to have the metadata below an offset.
+    private final class Barrier {
+        let offset: Offset
+        var awaited: Set<NodeId>
+        let completion: (Bool) -> Void
+        var timer: TimerToken?
+
+        init(_ offset: Offset, awaited: Set<NodeId>, completion: @escaping (Bool) -> Void) {
+            self.offset = offset
+            self.awaited = awaited
+            self.completion = completion
+        }
+    }
+
+    private unowned let engine: AmqpEngine
+    private var barriers: [Barrier] = []
+    /// Queues that this broker has decided to delete.
+    private var pendingDeletions: Set<Uuid> = []
+    private var willSweep = false
+
+    init(_ engine: AmqpEngine) { self.engine = engine }
+
+    /// How long changes other than removals wait for a broker. By then it has the change, or has lost its session and
+    /// routes nothing.
+    var sessionTimeout: Duration { .milliseconds(engine.node.configuration.int("broker.session.timeout.ms")) }
+
+    private var table: DefinitionTable { engine.table }
+
+    /// Calls back once the change is applied and the definitions it orphaned are removed.
+    func commit(_ change: DefinitionChange, completion: @escaping (AmqpError?) -> Void) {
+        // The request encoding would truncate a longer string.
+        guard change.entries.allSatisfy({ max($0.name.utf8.count, $0.value?.utf8.count ?? 0) <= Int16.max }) else {
+            let error = AmqpError(
+                .preconditionFailed, explanation: "a definition may have \(Int16.max) bytes: give it fewer arguments")
+            _ = engine.after(.zero) { completion(error) }
+            return
+        }
+        let wait = change.isRemoval ? DefinitionWriter.removalTimeout : sessionTimeout
+        write(change) { [self] result in
+            switch result {
+            case .failure(let error): completion(error)
+            case .success(let offset):
+                sweep(rounds: 8) { [self] in awaitOthers(max(offset, table.endOffset), for: wait) { completion(nil) } }
+            }
+        }
+    }
+
+    private func write(_ change: DefinitionChange, completion: @escaping (Result<Offset, AmqpError>) -> Void) {
+        engine.node.sendToController(change.request, timeout: DefinitionWriter.timeout, on: engine.loop) {
+            [self, engine] result in
+            guard !engine.isClosed else { return }
+            defer { engine.wake() }
+            let response = try? result.get()
+            guard let response, response.metadataEnd >= 0, response.responses.first?.errorCode == ErrorCode.none else {
+                return completion(.failure(DefinitionWriter.error(response?.responses.first)))
+            }
+            let offset = Offset(response.metadataEnd)
+            wait(for: [engine.nodeId], offset: offset, time: DefinitionWriter.timeout) {
+                completion($0 ? .success(offset) : .failure(DefinitionWriter.error(nil)))
+            }
+        }
+    }
+
+    private static func error(_ result: IncrementalAlterConfigsResponse.AlterConfigsResourceResponse?) -> AmqpError {
+        guard let result, ![.notController, .requestTimedOut, .kafkaStorageError].contains(result.errorCode) else {
+            return AmqpError(
+                .resourceError,
+                explanation:
+                    "no controller has stored the change: start more than half of the controllers, and try again")
+        }
+        let text = result.errorMessage ?? result.errorCode.message
+        let isOld =
+            text.hasSuffix("resource type \(DescribeConfigsRequest.amqpType)")
+            || result.errorCode == .unsupportedVersion
+        return AmqpError(
+            .preconditionFailed,
+            explanation: isOld
+                ? "the active controller runs Apache Kafka or an older release of Martlet: upgrade it first" : text)
+    }
+
+    // MARK: Barriers
+
+    private func awaitOthers(_ offset: Offset, for time: Duration, completion: @escaping () -> Void) {
+        let others = engine.peerTransport.otherBrokers
+        for node in others { engine.peerTransport.send(.catchUp(offset), to: node) }
+        wait(for: Set(others), offset: offset, time: time) { [engine] isComplete in
+            if !isComplete {
+                engine.logger.warning(
+                    "metadata",
+                    message:
+                        "a broker has not confirmed an AMQP definition in time; check the network between the brokers",
+                    atMostEvery: .seconds(60))
+            }
+            completion()
+        }
+    }
+
+    private func wait(for nodes: Set<NodeId>, offset: Offset, time: Duration, completion: @escaping (Bool) -> Void) {
+        guard !nodes.subtracting(table.endOffset >= offset ? [engine.nodeId] : []).isEmpty else {
+            return completion(true)
+        }
+        let barrier = Barrier(offset, awaited: nodes, completion: completion)
+        barriers.append(barrier)
+        barrier.timer = engine.after(time) { [self] in
+            barriers.removeAll { $0 === barrier }
+            completion(false)
+        }
+    }
+
+    /// `node` has the metadata below `offset`.
+    func markCaughtUp(_ node: NodeId, offset: Offset) {
+        for barrier in barriers where barrier.offset <= offset { barrier.awaited.remove(node) }
+        let done = barriers.filter(\.awaited.isEmpty)
+        barriers.removeAll(where: \.awaited.isEmpty)
+        for barrier in done {
+            if let timer = barrier.timer { engine.loop.cancel(timer) }
+            barrier.completion(true)
+        }
+    }
+
+    /// Tells `node` when this broker has the metadata below `offset`.
+    func catchUp(to offset: Offset, for node: NodeId) {
+        wait(for: [engine.nodeId], offset: offset, time: sessionTimeout) { [engine] in
+            if $0 { engine.peerTransport.send(.caughtUp(offset), to: node) }
+        }
+    }
+
+    func close() { barriers = [] }
+
+    // MARK: Removal
+
+    /// The change that deletes queues with their bindings. Bindings beyond a limit become garbage.
+    func removal(of queues: [QueueDefinition]) -> DefinitionChange {
+        var change = DefinitionChange()
+        for queue in queues.prefix(DefinitionWriter.maxRemovals / 8) where table.queues[queue.id] === queue {
+            if queue.home == nil {
+                change.removeTopic(queue.id, in: queue.deletionEpoch)
+            } else {
+                remove(queue.key, in: &change)
+            }
+            // The controller may keep the queue.
+            guard queue.home != nil || !queue.isPendingDeletion else { continue }
+            let host = table.host(queue.declaration.host)
+            let keys = (host.incoming[.queue(queue.name)] ?? []).map { DefinitionKey($0, in: host.name).text }.sorted()
+            for key in keys where change.entries.count < DefinitionWriter.maxRemovals { remove(key, in: &change) }
+        }
+        return change
+    }
+
+    /// Adds a removal of `key` that applies only if its value is still the current one.
+    func remove(_ key: String, in change: inout DefinitionChange) {
+        if let value = table.value(key) { change.remove(key, value: value) }
+    }
+
+    /// Deletes queues that are no longer needed, retrying until they are gone. Calls back after the first attempt.
+    func discard(_ queues: [QueueDefinition], completion: @escaping () -> Void = {}) {
+        guard !queues.isEmpty, !engine.isClosed else { return completion() }
+        engine.count(.queueDeleted, count: queues.count)
+        for queue in queues {
+            queue.deletionEpoch = engine.location(of: queue)?.epoch ?? LeaderEpoch.none
+            pendingDeletions.insert(queue.id)
+        }
+        commit(removal(of: queues)) { [self] _ in
+            scheduleSweep()
+            completion()
+        }
+    }
+
+    private func sweep(rounds: Int, completion: @escaping () -> Void) {
+        guard rounds > 0, !table.garbage.isEmpty else { return completion() }
+        var change = DefinitionChange()
+        for (key, value) in table.garbage.sorted(by: <).prefix(DefinitionWriter.maxRemovals) {
+            change.remove(key, value: value)
+        }
+        write(change) { [self] result in
+            sweep(rounds: (try? result.get()) == nil ? 0 : rounds - 1, completion: completion)
+        }
+    }
+
+    /// Schedules garbage removal. Every broker does this, because the one that caused the garbage may be down.
+    func scheduleSweep() {
+        pendingDeletions = pendingDeletions.filter { table.queues[$0]?.isPendingDeletion ?? false }
+        guard !willSweep, !table.garbage.isEmpty || !pendingDeletions.isEmpty else { return }
+        willSweep = true
+        engine.after(.seconds(1)) { [self] in
+            let change = removal(of: pendingDeletions.sorted().compactMap { table.queues[$0] })
+            let finish = { [self] in
+                willSweep = false
+                scheduleSweep()
+            }
+            if change.entries.isEmpty { sweep(rounds: 1, completion: finish) } else { commit(change) { _ in finish() } }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+// The leader's access to the log of a queue or stream: appends batches and reads messages through a small chunk cache.
+// In-memory data is read on the event loop, everything else on the thread pool.
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import DataPath
+import Environment
+import Log
+import MetadataService
+import Partitions
+import Records
+import ReplicaManagement
+
+final class QueueLog {
+    /// Cached chunks per log. `maxCachedBytes` limits the total over all logs.
+    private static let maxChunks = (ofQueue: 3, ofStream: 4)
+    private static let maxCachedBytes = 32 << 20
+    /// Bytes per read. In-memory reads are cheap, so active queues divide `sharedReadBytes` among them. Streams use the
+    /// maximum, because their consumers would evict each other's smaller chunks sooner.
+    private static let readSizes = (16 << 10)...(128 << 10)
+    private static let sharedReadBytes = 2 << 20
+
+    let replica: Partition
+    let epoch: LeaderEpoch
+    private let engine: AmqpEngine
+    private let queue: QueueDefinition
+    /// Ordered from least to most recently used.
+    private var chunks: [Chunk] = []
+    private var isReading = false
+    private var isEvictionScheduled = false
+    private var wasUsed = false
+    private var lastReadOffset: Int64 = -1
+    private(set) var unreadableSince: Instant?
+    private var growthWatch: Partition.WatchToken?
+
+    init(_ queue: QueueDefinition, replica: Partition, epoch: LeaderEpoch, engine: AmqpEngine) {
+        self.queue = queue
+        self.replica = replica
+        self.epoch = epoch
+        self.engine = engine
+    }
+
+    private var isStream: Bool { queue.settings.kind == .stream }
+    var start: Int64 { replica.log.startOffset.rawValue }
+    /// The last stable offset, so records of open transactions are not delivered.
+    var end: Int64 { replica.lastStableOffset.rawValue }
+    var hasEnded: Bool { replica.leaderEpoch != epoch || engine.context.view.topic(queue.id)?.replicas[0] !== replica }
+
+    // MARK: Writing
+
+    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
+        let operation = AppendOperation(
+            engine.context, for: InternalCaller(engine.context), count: 1, acks: -1, timeoutMs: 10_000,
+            allowsZstd: false,
+            checkTransaction: { _, _, _, finish in finish(.failure(MalformedPeerMessage())) },
+            finish: { [self] operation in
+                if case .stored(let base, _, _) = operation.parts[0].result { cacheIfNext(batch, at: base) }
+                completion(operation.parts[0].result.map(QueueLog.appendResult) ?? .retry)
+            })
+        operation.append(batch, to: 0, of: engine.context.view.topic(queue.id))
+        operation.startWaiting()
+    }
+
+    /// Caches an appended batch so that caught-up consumers need no log read. The append has set its offset and
+    /// timestamp, unless it was a duplicate.
+    private func cacheIfNext(_ bytes: ByteSlice, at base: Offset) {
+        guard let last = chunks.last?.range, last.upperBound == base.rawValue, last.contains(lastReadOffset), !hasEnded,
+            bytes.count <= QueueLog.readSizes.upperBound, base > .zero,
+            // Copy a slice, which could otherwise retain a much larger peer request.
+            let batch = RecordBatch(bytes.count == bytes.memory.capacity ? bytes : ByteSlice(bytes.array)),
+            batch.header.baseOffset == base, let chunk = try? Chunk(batch)
+        else { return }
+        _ = cache(chunk)
+    }
+
+    private static func appendResult(_ outcome: AppendOutcome) -> QueueAppendResult {
+        switch outcome {
+        case .stored: .stored
+        case .failed(.log(.queueIsFull)): .full(fitting: [])
+        case .failed(.log(.storage(.file(let error)))) where error.kind == .noSpace: .diskFull
+        case .failed(.batch), .failed(.refused), .failed(.log(.outOfOrderSequence)),
+            .failed(.log(.fencedProducerEpoch)):
+            .failed
+        case .failed: .retry
+        }
+    }
+
+    /// Wakes the queue when the log grows beyond `offset`.
+    func watch(above offset: Int64) {
+        guard growthWatch == nil else { return }
+        let owner = Confined(self, to: engine.loop)
+        let grown: @Sendable () -> Void = {
+            owner.confinement.post {
+                owner.value.growthWatch = nil
+                owner.value.engine.leaders.markDue(owner.value.queue.id)
+            }
+        }
+        growthWatch = replica.watch(above: Offset(offset), notify: grown)
+        if growthWatch == nil { grown() }
+    }
+
+    // MARK: Reading
+
+    /// The message at `offset`, which is below `end`. Transaction markers, aborted records and offsets before `start`
+    /// have none.
+    func message(at offset: Int64) -> MessageLookup {
+        guard offset >= start else { return .none }
+        // Evict the chunk just finished, because queue consumers rarely go back.
+        if offset == lastReadOffset + 1, !isStream,
+            let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
+        {
+            engine.leaders.cachedBytes -= chunks.remove(at: index).byteCount
+        }
+        guard let chunk = chunk(at: offset) else { return .pending }
+        lastReadOffset = offset
+        return chunk.record(at: offset).map {
+            .found(QueuedMessage(id: offset, message: Message.of($0, in: queue.name), arrival: $0.timestamp))
+        } ?? .none
+    }
+
+    /// Records around `offset`; nil while they are being read.
+    func chunk(at offset: Int64) -> Chunk? {
+        wasUsed = true
+        if let index = chunks.lastIndex(where: { $0.range.contains(offset) }) {
+            if index + 1 < chunks.count { chunks.append(chunks.remove(at: index)) }
+            return chunks.last
+        }
+        guard !isReading else { return nil }
+        let log = replica.log
+        let range = Offset(offset)..<Offset(max(end, offset + 1))
+        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.cachingLogCount)
+        let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
+        if let chunk = try? Chunk(log, wanted: range, maxBytes: size, wait: .memoryOnly) { return cache(chunk) }
+        isReading = true
+        engine.context.runOnPool(
+            { Result { try Chunk(log, wanted: range, maxBytes: QueueLog.readSizes.upperBound, wait: .mayBlock) } },
+            completion: finishReading)
+        return nil
+    }
+
+    private func finishReading(_ result: Result<Chunk, any Error>) {
+        var delay = Duration.zero
+        switch result {
+        case .success(let chunk): _ = cache(chunk)
+        case .failure(LogReadError.offsetOutOfRange): delay = .milliseconds(10)
+        case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket):
+            delay = LoopContext.remoteRetryDelay
+        case .failure(let error):
+            delay = .seconds(5)
+            unreadableSince = unreadableSince ?? engine.loop.now
+            engine.logger.warning(
+                "share",
+                message: "cannot read the next messages of an AMQP queue; trying again. A purge passes over them",
+                fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(60))
+        }
+        engine.after(delay) { [self] in
+            isReading = false
+            engine.leaders.markDue(queue.id)
+        }
+    }
+
+    private func cache(_ chunk: Chunk) -> Chunk {
+        unreadableSince = nil
+        let maxCount = isStream ? QueueLog.maxChunks.ofStream : QueueLog.maxChunks.ofQueue
+        if chunks.count >= maxCount { engine.leaders.cachedBytes -= chunks.removeFirst().byteCount }
+        chunks.append(chunk)
+        engine.leaders.cachedBytes += chunk.byteCount
+        scheduleEviction()
+        return chunk
+    }
+
+    private func scheduleEviction() {
+        guard !isEvictionScheduled else { return }
+        isEvictionScheduled = true
+        wasUsed = false
+        engine.leaders.cachingLogCount += 1
+        engine.after(.seconds(1)) { [self] in
+            isEvictionScheduled = false
+            engine.leaders.cachingLogCount -= 1
+            if wasUsed { scheduleEviction() } else { evictAll() }
+        }
+    }
+
+    private func evictAll() {
+        engine.leaders.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
+    }
+
+    /// Drops this log's chunks if the shared cache is over its limit.
+    func trimCache() { if engine.leaders.cachedBytes > QueueLog.maxCachedBytes, !isReading { evictAll() } }
+
+    func close() {
+        evictAll()
+        if let growthWatch = growthWatch.take() { replica.unwatch(growthWatch) }
+    }
+}
+
+/// The decoded records of consecutive batches.
+final class Chunk: Sendable {
+    /// The decompression limit for a batch from a Kafka client.
+    private static let maxExpanded = 256 << 20
+
+    private struct NeedsPool: Error {}
+
+    /// Offsets in it without a record have no message.
+    let range: Range<Int64>
+    let records: [Record]
+    let byteCount: Int
+
+    /// Reads starting at the batch that contains the first offset of `wanted`.
+    init(_ log: PartitionLog, wanted: Range<Offset>, maxBytes: Int, wait: DiskAccess) throws {
+        let batches = try log.batches(
+            from: wanted.lowerBound, limit: wanted.upperBound, maxRecords: 1000, maxBytes: maxBytes, wait: wait)
+        log.unmapSegment(holding: wanted.lowerBound)
+        guard let first = batches.first?.header, let last = batches.last?.header else {
+            throw LogReadError.offsetOutOfRange
+        }
+        let aborted =
+            batches.contains(where: \.header.isTransactional)
+            ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: wait == .mayBlock) : []
+        var records: [Record] = []
+        var count = 0
+        var end = last.nextOffset
+        for batch in batches where !batch.isSkipped(by: aborted) {
+            guard count < maxBytes else {
+                end = batch.header.baseOffset
+                break
+            }
+            let isCompressed = batch.header.compressionId != 0
+            guard !isCompressed || wait == .mayBlock else { throw NeedsPool() }
+            var reader = try RecordReader(try batch.read(), expansionLimit: Chunk.maxExpanded)
+            while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
+            count += reader.expandedCount
+        }
+        range = min(first.baseOffset, wanted.lowerBound).rawValue..<end.rawValue
+        self.records = records
+        byteCount = count + records.count * MemoryLayout<Record>.stride
+    }
+
+    /// Decodes a batch that a broker built.
+    init(_ batch: RecordBatch) throws {
+        var reader = try RecordReader(batch, expansionLimit: batch.bytes.count)
+        var records: [Record] = []
+        while let record = try reader.next() { records.append(record) }
+        range = batch.header.baseOffset.rawValue..<batch.header.nextOffset.rawValue
+        self.records = records
+        byteCount = batch.bytes.count + records.count * MemoryLayout<Record>.stride
+    }
+
+    func record(at offset: Int64) -> Record? {
+        var low = 0
+        var high = records.count
+        while low < high, case let middle = (low + high) / 2 {
+            if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
+        }
+        return low < records.count && records[low].offset.rawValue == offset ? records[low] : nil
+    }
+}

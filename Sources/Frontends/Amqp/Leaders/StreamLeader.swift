@@ -1,0 +1,180 @@
+// The leader of a stream: a log that each consumer reads from its own offset. Acknowledgements only free prefetch
+// capacity; they remove nothing.
+//
+// Owner: the queue loop.
+
+import Basics
+import ClusterImage
+import Controller
+import DataPath
+import Environment
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import Records
+import ReplicaManagement
+
+final class StreamLeader: QueueLeader {
+    /// Offsets that a consumer advances per event-loop iteration.
+    private static let offsetsPerIteration = 1000
+
+    private static let policyKey = "martlet.amqp.policy"
+
+    private let queue: QueueDefinition
+    private let log: QueueLog
+    private let engine: AmqpEngine
+    let attachedBrokers = AttachedBrokers()
+    /// The consumers, each with its next offset.
+    private var readers: [(taker: LeaderConsumer, next: Int64)] = []
+    private var isChangingTopic = false
+
+    init(_ queue: QueueDefinition, log: QueueLog, engine: AmqpEngine) {
+        self.queue = queue
+        self.log = log
+        self.engine = engine
+    }
+
+    var hasEnded: Bool { log.hasEnded }
+    var consumerCount: Int { readers.count }
+
+    func receive(_ call: QueueCall, from broker: AttachedBroker) {
+        func leaderConsumer(_ id: Int64) -> LeaderConsumer? {
+            readers.first { $0.taker.broker === broker && $0.taker.options.id == id }?.taker
+        }
+        switch call {
+        case .attach(let attachment):
+            forget(broker.node)
+            for options in attachment.consumers {
+                if case .offset(let next) = options.start {
+                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), next))
+                }
+            }
+        case .append(let number, let batch, _):
+            log.append(batch) { [self] result in
+                queue.countAppend(batch, result: result, at: engine.loop.now)
+                broker.send(.appended(number: number, result))
+            }
+        case .dispose: break
+        case .cancel(let id): readers.removeAll { $0.taker.broker === broker && $0.taker.options.id == id }
+        case .setPrefetch(let id, let prefetch): leaderConsumer(id)?.options.prefetch = prefetch
+        case .request(let number, .consume(let options)):
+            resolveStartOffset(options.start, for: broker) { [self] start in
+                guard broker.isAttached else { return }
+                let hasCapacity = readers.count < QueueLeaders.maxConsumers
+                if hasCapacity {
+                    readers.append((LeaderConsumer(broker, options: options, start: engine.node.wallClock), start))
+                }
+                broker.send(
+                    .response(
+                        number: number, QueueResponse(start: start, rejection: hasCapacity ? nil : .tooManyConsumers)))
+                engine.leaders.markDue(queue.id)
+            }
+        case .request(let number, _):
+            broker.send(
+                .response(
+                    number: number,
+                    QueueResponse(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
+        }
+    }
+
+    private func resolveStartOffset(
+        _ start: StreamStart, for broker: AttachedBroker, completion: @escaping (Int64) -> Void
+    ) {
+        // A new leader may not know yet how much is committed.
+        let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
+        let records = log.replica.log
+        let limit = Offset(end)
+        switch start {
+        case .next: completion(end)
+        case .offset(let offset): completion(min(max(offset, log.start), end))
+        case .last:
+            engine.context.runOnPool {
+                (try? records.batches(from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, wait: .mayBlock))?
+                    .first?.header
+                    .baseOffset
+            } completion: {
+                completion($0?.rawValue ?? (records.isLocallyAvailable(Offset(end - 1)) ? end : end - 1))
+            }
+        case .time(let time):
+            engine.context.findOffset(
+                at: time, in: log.replica, limit: limit, while: { !self.hasEnded && broker.isAttached }
+            ) {
+                completion((try? $0.get())?.rawValue ?? end)
+            }
+        }
+    }
+
+    func forget(_ node: NodeId) { readers.removeAll { $0.taker.broker.node == node } }
+
+    func markReattached(_ node: NodeId, in epoch: LeaderEpoch) {}
+
+    /// Sets the topic's retention from the policy, and restores the declared retention when no policy applies.
+    private func applyRetentionPolicy() {
+        guard !isChangingTopic, let topic = engine.context.view.image.topics[queue.id]?.name else { return }
+        let effective = queue.settings
+        let declared = queue.declared
+        let policyMarker =
+            effective.maxAge == declared.maxAge && effective.maxBytes == declared.maxBytes
+            ? nil : "\(effective.maxAge ?? -1) \(effective.maxBytes)"
+        guard engine.context.view.image.configuration(.topic, name: topic)[StreamLeader.policyKey] != policyMarker
+        else { return }
+        let values = [
+            (StreamLeader.policyKey, policyMarker), ("retention.ms", "\(effective.maxAge ?? -1)"),
+            ("retention.bytes", "\(effective.maxBytes < .max ? effective.maxBytes : -1)"),
+        ]
+        let request = IncrementalAlterConfigsRequest { request in
+            request.resources = [
+                .init {
+                    $0.resourceType = ConfigurationResource.Kind.topic.rawValue
+                    $0.resourceName = topic
+                }
+            ]
+            request.resources[0].configs = values.map { key, value in
+                .init {
+                    $0.name = key
+                    $0.value = value
+                    $0.configOperation = (value == nil ? ConfigurationChange.Operation.delete : .set).rawValue
+                }
+            }
+        }
+        isChangingTopic = true
+        engine.node.sendToController(request, timeout: .seconds(30), on: engine.loop) { [self] _ in
+            engine.after(.seconds(1)) { [self] in
+                isChangingTopic = false
+                engine.leaders.markDue(queue.id)
+            }
+        }
+    }
+
+    func process() {
+        applyRetentionPolicy()
+        guard !readers.isEmpty else { return }
+        log.watch(above: log.replica.highWatermark.rawValue)
+        let end = log.end
+        for index in readers.indices {
+            readers[index].next = serve(readers[index].taker, from: readers[index].next, upTo: end)
+        }
+        log.trimCache()
+    }
+
+    /// Returns the offset that the consumer gets next.
+    private func serve(_ leaderConsumer: LeaderConsumer, from first: Int64, upTo end: Int64) -> Int64 {
+        var next = max(first, log.start)
+        for _ in 0..<StreamLeader.offsetsPerIteration {
+            guard next < end, engine.leaders.hasCapacity(leaderConsumer, in: queue.id) else { return next }
+            switch log.message(at: next) {
+            case .pending: return next
+            case .none: break
+            case .found(let entry):
+                queue.traffic(at: engine.loop.now).delivered.add(1, at: engine.loop.now)
+                engine.leaders.deliver(entry, to: leaderConsumer)
+            }
+            next += 1
+        }
+        engine.leaders.markDue(queue.id)
+        return next
+    }
+
+    func close() { log.close() }
+}

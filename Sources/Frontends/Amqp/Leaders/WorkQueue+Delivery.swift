@@ -1,0 +1,137 @@
+// Dispatches messages to consumers and enforces TTLs and length limits. Only ready messages count toward the length,
+// and only the head is checked for expiry.
+
+import Basics
+import Environment
+import MetadataService
+
+extension WorkQueue {
+    /// Limits both the messages handled per event-loop iteration and the dead-letter backlog.
+    static let messagesPerIteration = 1000
+    /// How long a waiting consumer may still get a message that expired while it was being written.
+    static let writeGraceMilliseconds: Int64 = 1000
+
+    /// Delivers to consumers with capacity, then applies the limits to the remaining messages.
+    func dispatch() {
+        isAwaitingReservation = false
+        for _ in 0..<WorkQueue.messagesPerIteration {
+            let index = canAcquireMore ? nextConsumerIndex() : nil
+            switch head(awaitedBy: index.map { consumers[$0] }) {
+            case .pending: return
+            case .none:
+                offeredEnd = store.end
+                return
+            case .found(let entry):
+                guard let index, store.mayDeliver() else {
+                    offeredEnd = store.end
+                    guard !(isTooLong && drop(entry, reason: .length)) else { continue }
+                    return scheduleExpiry(of: entry)
+                }
+                let leaderConsumer = consumers[index]
+                isAwaitingReservation = !isReserved(entry)
+                guard !isAwaitingReservation,
+                    acquire(entry, by: leaderConsumer.broker.node, leaderConsumer: leaderConsumer)
+                else { return }
+                engine.leaders.deliver(entry, to: leaderConsumer)
+                // Round-robin within the consumer's priority.
+                if consumers.count > 1, !settings.hasSingleActiveConsumer { add(consumers.remove(at: index)) }
+            }
+        }
+        engine.leaders.markDue(queue.id)
+    }
+
+    /// Whether the next leader would mark the message as redelivered. If not, the queue is woken once it would.
+    func isReserved(_ entry: QueuedMessage) -> Bool {
+        guard let reservation = store.reservation else { return true }
+        return !isHandingOver && reservation.covers(entry.id, level: settings.level(of: entry.ref.priority))
+    }
+
+    var canAcquireMore: Bool { unacked.count + pendingDeadLetterCount < store.maxAcquired }
+
+    /// The consumers eligible for deliveries. A quorum queue's single active consumer waits until the consumer it
+    /// displaced has no unacked messages.
+    var activeConsumers: ArraySlice<LeaderConsumer> {
+        guard settings.hasSingleActiveConsumer else { return consumers[...] }
+        return settings.kind == .quorum && consumers.dropFirst().contains { $0.unackedCount > 0 }
+            ? [] : consumers.prefix(1)
+    }
+
+    private func nextConsumerIndex() -> Int? {
+        activeConsumers.firstIndex { engine.leaders.hasCapacity($0, in: queue.id) }
+    }
+
+    func acquire(_ entry: QueuedMessage, by node: NodeId, leaderConsumer: LeaderConsumer?) -> Bool {
+        let ref = entry.ref
+        guard store.acquire(ref) else { return false }
+        let previous = unacked.updateValue(
+            UnackedMessage(ref: ref, node: node, consumer: leaderConsumer?.options.id ?? 0), forKey: entry.id)
+        precondition(previous == nil, "a message is held by one broker at a time")
+        store.reservation?.recordDelivery(ref.id, level: settings.level(of: ref.priority))
+        traffic.delivered.add(1, at: engine.loop.now)
+        if entry.isRedelivered { traffic.redelivered.add(1, at: engine.loop.now) }
+        return true
+    }
+
+    // MARK: Expiry and length
+
+    func expiry(of entry: QueuedMessage) -> Timestamp? {
+        // Messages published over AMQP already carry the policy TTL from their time of arrival.
+        let policyTtl = entry.message.source == .kafka ? settings.policyTimeToLive : nil
+        let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max, policyTtl ?? .max)
+        guard lifetime < .max, entry.arrival.milliseconds >= 0 else { return nil }
+        return Timestamp(
+            milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
+    }
+
+    /// Returns the first ready message, dropping expired ones. `leaderConsumer` is the consumer that would receive it.
+    func head(awaitedBy leaderConsumer: LeaderConsumer? = nil) -> MessageLookup {
+        for _ in 0..<WorkQueue.messagesPerIteration {
+            let first = store.first()
+            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= engine.node.wallClock else {
+                return first
+            }
+            if let leaderConsumer, entry.id >= offeredEnd, !entry.isRedelivered,
+                expiry == entry.arrival || hasWaited(leaderConsumer, for: entry)
+            {
+                return first
+            }
+            guard drop(entry, reason: .expired) else { return .pending }
+        }
+        engine.leaders.markDue(queue.id)
+        return .pending
+    }
+
+    /// A message does not expire for a consumer that has waited while it was written and replicated.
+    private func hasWaited(_ leaderConsumer: LeaderConsumer, for entry: QueuedMessage) -> Bool {
+        leaderConsumer.start <= entry.arrival
+            && engine.node.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.writeGraceMilliseconds
+    }
+
+    private func scheduleExpiry(of entry: QueuedMessage) {
+        guard let time = expiry(of: entry), expiryTimer.map({ time < $0.time }) ?? true else { return }
+        if let expiryTimer { engine.loop.cancel(expiryTimer.token) }
+        // Cap the delay, because the wall clock may jump.
+        let delay = min(max(time.milliseconds - engine.node.wallClock.milliseconds, 1), 60_000)
+        let token = engine.loop.schedule(at: engine.loop.now + .milliseconds(delay)) { [self] in
+            expiryTimer = nil
+            engine.leaders.markDue(queue.id)
+        }
+        expiryTimer = (token, time)
+    }
+
+    /// Whether drop-head must discard the next message, regardless of its priority.
+    private var isTooLong: Bool {
+        settings.overflow == .dropHead
+            && (store.readyCount > settings.maxLength
+                || settings.maxBytes < .max && store.readyByteCount() ?? 0 > settings.maxBytes)
+    }
+
+    /// Discards a ready message, unless the dead-letter backlog is full.
+    private func drop(_ entry: QueuedMessage, reason: DeadLetter.Reason) -> Bool {
+        guard pendingDeadLetters.count < WorkQueue.messagesPerIteration, pendingDeadLetterCount < store.maxAcquired,
+            store.mayDeliver(), store.acquire(entry.ref)
+        else { return false }
+        discard([entry.id], reason: reason)
+        return true
+    }
+}

@@ -1,0 +1,155 @@
+// Calls that a queue leader handles in order and may have to defer: channel requests such as get, consume and purge,
+// and appends to a reject-publish queue.
+
+import Basics
+import Bytes
+import Environment
+import MetadataService
+import Records
+
+extension WorkQueue {
+    func processRequests() {
+        while let (call, broker) = requests.first, !broker.isAttached || handle(call, of: broker) {
+            requests.removeFirst()
+        }
+    }
+
+    /// Returns false if the call must wait.
+    private func handle(_ call: QueueCall, of broker: AttachedBroker) -> Bool {
+        switch call {
+        case .append(let number, let batch, _): return admit(batch, number: number, from: broker)
+        case .request(let number, let request):
+            let respond = { [weak self, weak broker] (response: QueueResponse) in
+                var response = response
+                response.consumerCount = self?.consumers.count ?? 0
+                broker?.send(.response(number: number, response))
+            }
+            return handleRequest(request, of: broker, respond: respond)
+        default: preconditionFailure("changes have their own list")
+        }
+    }
+
+    private func handleRequest(
+        _ request: QueueRequest, of broker: AttachedBroker, respond: @escaping (QueueResponse) -> Void
+    ) -> Bool {
+        switch request {
+        case .flush where broker.disposedCount > broker.storedCount:
+            broker.flushes.append((broker.disposedCount, { respond(QueueResponse()) }))
+            flushNow {}
+        case .sync, .flush: respond(QueueResponse())
+        case .count:
+            // Dispatch first, so that the count excludes expired, overflowing and immediately deliverable messages.
+            dispatch()
+            guard !isAwaitingReservation else { return false }
+            markUsed()
+            respond(QueueResponse(readyCount: store.readyCount))
+        case .purge:
+            let count = store.readyCount
+            store.purge()
+            flushNow { respond(QueueResponse(readyCount: count)) }
+        case .consume(let options):
+            // Clients expect ready messages immediately after consume-ok.
+            if case .found(let entry) = store.first(), !isReserved(entry) { return false }
+            respond(subscribe(options, of: broker))
+        case .get:
+            dispatch()
+            guard store.mayDeliver() else { return false }
+            var found: QueuedMessage?
+            switch canAcquireMore ? head() : .none {
+            case .pending: return false
+            case .none: break
+            case .found(let entry):
+                guard isReserved(entry) else { return false }
+                found = acquire(entry, by: broker.node, leaderConsumer: nil) ? entry : nil
+            }
+            // Drop expired messages at the new head, so that the count excludes them.
+            if found != nil { _ = head() }
+            markUsed()
+            respond(QueueResponse(readyCount: store.readyCount, entry: found))
+        }
+        return true
+    }
+
+    // MARK: Batches
+
+    /// Appends a batch if all of it fits the queue's limits. Returns false while the length is unknown.
+    private func admit(_ batch: ByteSlice, number: Int64, from broker: AttachedBroker) -> Bool {
+        dispatch()
+        guard !isAwaitingReservation, let readyBytes = settings.maxBytes < .max ? store.readyByteCount() : 0 else {
+            return false
+        }
+        // Messages that consumers can take immediately bypass the limits. `count` is negative while such capacity
+        // remains.
+        var count =
+            store.readyCount + appending.count - consumerCapacity
+            + (settings.retriesDeadLetters ? pendingDeadLetterCount : 0)
+        var bytes = count > 0 ? readyBytes + appending.bytes : 0
+        var fitting: [Int] = []
+        var fittingBytes = 0
+        var rejected: [Record] = []
+        for (index, record) in records(of: batch).enumerated() {
+            let size = record.value?.count ?? 0
+            guard count < 0 || count < settings.maxLength && size <= settings.maxBytes - bytes else {
+                rejected.append(record)
+                continue
+            }
+            (count, bytes, fittingBytes) = (count + 1, count < 0 ? 0 : bytes + size, fittingBytes + size)
+            fitting.append(index)
+        }
+        guard rejected.isEmpty else {
+            reject(rejected) { broker.send(.appended(number: number, .full(fitting: fitting))) }
+            return true
+        }
+        append(batch, number: number, reserving: (fitting.count, fittingBytes), isRepeated: false, from: broker)
+        return true
+    }
+
+    /// How many more messages the consumers could take immediately.
+    private var consumerCapacity: Int {
+        guard store.readyCount == 0 else { return 0 }
+        let maximum = min(
+            WorkQueue.messagesPerIteration, max(0, store.maxAcquired - unacked.count - pendingDeadLetterCount))
+        let available = activeConsumers.lazy.filter { self.engine.leaders.hasCapacity($0, in: self.queue.id) }
+        return min(
+            maximum,
+            available.reduce(0) { $0 + ($1.options.prefetch == 0 ? maximum : $1.options.prefetch - $1.unackedCount) })
+    }
+
+    /// Dead-letters rejected records for reject-publish-dlx. If too many dead letters are in flight, the callback waits
+    /// for these, to apply backpressure.
+    private func reject(_ records: [Record], completion: @escaping () -> Void) {
+        guard settings.overflow == .rejectPublishDLX else { return completion() }
+        let mustWait = deadLetterBytesInFlight >= WorkQueue.maxDeadLetterBytes
+        var remaining = records.count
+        for message in records.map({ Message.of($0, in: queue.name) }) {
+            deadLetterBytesInFlight += message.memoryBytes
+            if settings.deadLetterExchange != nil { engine.countDeadLetter(in: queue, reason: .length) }
+            let (deadLetter, route) =
+                engine.deadLetter(of: message, in: queue, reason: .length) ?? (message, Route(queues: []))
+            engine.publish(deadLetter, by: route) { [self] _ in
+                remaining -= 1
+                deadLetterBytesInFlight -= message.memoryBytes
+                if remaining == 0, mustWait { completion() }
+                engine.leaders.markDue(queue.id)
+            }
+        }
+        if !mustWait { completion() }
+    }
+
+    func append(
+        _ batch: ByteSlice, number: Int64, reserving: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool,
+        from broker: AttachedBroker
+    ) {
+        if isRepeated, lastBatches[broker.node] == number { return broker.send(.appended(number: number, .stored)) }
+        appending = (appending.count + reserving.count, appending.bytes + reserving.bytes)
+        appendsInFlight += 1
+        store.append(batch) { [self] result in
+            appendsInFlight -= 1
+            appending = (appending.count - reserving.count, appending.bytes - reserving.bytes)
+            if case .stored = result, queue.home != nil { lastBatches[broker.node] = number }
+            queue.countAppend(batch, result: result, at: engine.loop.now)
+            broker.send(.appended(number: number, result))
+            engine.leaders.markDue(queue.id)
+        }
+    }
+}

@@ -1,0 +1,236 @@
+// This broker's AMQP statistics: responses to `ClusterQueries` in RabbitMQ's management API format, and the metrics
+// sample.
+
+import Basics
+import Configuration
+import DataPath
+import Environment
+import MetadataService
+import Monitoring
+import ReplicaManagement
+
+extension AmqpEngine {
+    /// Limits a list of connections, channels or consumers to about 10,000 entries, because deliveries queue behind it
+    /// on the peer link.
+    private static let maxListBytes = 32 << 20
+
+    /// The names of the measures in `message_stats` and `churn_rates`, with the events that they count.
+    static let messageMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
+        "publish": [.received], "confirm": [.confirmed], "deliver": [.delivered], "deliver_no_ack": [.deliveredAsDone],
+        "get": [.got],
+        "get_no_ack": [.gotAsDone], "get_empty": [.gotNothing],
+        "deliver_get": [.delivered, .deliveredAsDone, .got, .gotAsDone],
+        "redeliver": [.redelivered], "ack": [.acknowledged], "drop_unroutable": [.dropped],
+        "return_unroutable": [.returned],
+    ]
+    static let churnMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
+        "connection_created": [.connectionOpened], "connection_closed": [.connectionClosed],
+        "channel_created": [.channelOpened],
+        "channel_closed": [.channelClosed], "queue_declared": [.queueDeclared], "queue_created": [.queueCreated],
+        "queue_deleted": [.queueDeleted],
+    ]
+
+    static func name(of node: NodeId) -> FieldValue { .text("martlet@\(node)") }
+
+    func report(_ query: FieldTable) -> FieldTable {
+        var report: FieldTable = [:]
+        if let wanted = query["queues"] {
+            let queues =
+                wanted.isTrue
+                ? Array(table.queues.values)
+                : [wanted.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] }].compactMap(\.self)
+            report["queues"] = .list(queues.compactMap(statistics))
+        }
+        if let wanted = query["connections"]?.table {
+            report["connections"] = AmqpEngine.list(connections(like: wanted), report: \.report)
+        }
+        if let wanted = query["channels"]?.table {
+            report["channels"] = AmqpEngine.list(connections(like: wanted).flatMap(\.sortedChannels), report: \.report)
+        }
+        if let wanted = query["consumers"] {
+            let queue = wanted.string.flatMap { Uuid($0) }
+            let all = connections.flatMap(\.sortedChannels).flatMap(\.consumers.values).filter {
+                queue == nil || $0.handle.queue.id == queue
+            }
+            report["consumers"] = AmqpEngine.list(all.sorted { $0.options.id < $1.options.id }, report: \.report)
+        }
+        if query["node"] != nil { report["node"] = .table(nodeReport) }
+        if let wanted = query["requester"]?.table {
+            report["requester"] = .bool(
+                table.hosts[wanted["vhost"]?.name ?? ""]?.replyChannels[wanted["name"]?.name ?? ""] != nil)
+        }
+        if let closeRequest = query["close"]?.table {
+            let named = connections(like: closeRequest)
+            for client in named {
+                client.end(.failed(AmqpError(.connectionForced, explanation: closeRequest["reason"]?.string ?? "")))
+            }
+            report["closed"] = .long(named.count)
+        }
+        return report
+    }
+
+    private func connections(like wanted: FieldTable) -> [AmqpConnectionState] {
+        connections.filter { client in
+            (wanted["user"].map { $0.name == client.parameters.user } ?? true)
+                && (wanted["name"].map { $0 == client.name } ?? true)
+        }
+    }
+
+    private static func list<Item>(_ items: [Item], report: (Item) -> FieldTable) -> FieldValue {
+        var rows: [FieldTable] = []
+        var memoryBytes = 0
+        for item in items where memoryBytes < maxListBytes {
+            rows.append(report(item))
+            memoryBytes += rows[rows.count - 1].memoryBytes
+        }
+        return .list(rows)
+    }
+
+    private func statistics(of queue: QueueDefinition) -> FieldTable? {
+        guard let length = leaders.length(of: queue) else { return nil }
+        let traffic = queue.knownTraffic ?? QueueTraffic()
+        let now = loop.now
+        let stats = [
+            traffic.published.fields("publish", at: now), traffic.delivered.fields("deliver_get", at: now),
+            traffic.redelivered.fields("redeliver", at: now), traffic.acknowledged.fields("ack", at: now),
+        ].reduce([:], +)
+        let growth = ((stats.rate("publish") - traffic.finished.fields("", at: now).rate("")) * 10).rounded() / 10
+        var table: FieldTable = [
+            "id": .text("\(queue.id)"), "consumers": .long(length.consumers), "message_stats": .table(stats),
+            "active": leaders.activeConsumer(of: queue).map { .text($0) } ?? .void,
+        ]
+        if traffic.lastUse != .distantFuture, case let idle = now - traffic.lastUse, idle > .seconds(5) {
+            table["idle_since"] = .text(
+                TimeExpression.text(Timestamp(milliseconds: node.wallClock.milliseconds - idle.wholeMilliseconds)))
+        }
+        return table + .measure("messages", count: length.ready + length.unacknowledged, rate: growth)
+            + .measure("messages_ready", count: length.ready, rate: growth)
+            + .measure("messages_unacknowledged", count: length.unacknowledged, rate: 0)
+    }
+
+    private func measures(_ names: KeyValuePairs<String, [AmqpSample.Event]>) -> FieldValue {
+        .table(
+            names.reduce([:]) { all, pair in
+                all + .sum([pair.key], of: pair.value.compactMap { meters[$0]?.fields(pair.key, at: loop.now) })
+            })
+    }
+
+    private var nodeReport: FieldTable {
+        let usage = node.environment.usage()
+        let files = node.environment.fileSystem.openFiles
+        let disk = context.replicas.fullestDisk
+        let channels = connections.flatMap(\.sortedChannels)
+        let management = node.configuration.managementListener
+        let listeners =
+            node.configuration.amqpListeners.map { ($0.name == "AMQP" ? "amqp" : "amqp/ssl", $0) }
+            + (management.map { [("http", $0)] } ?? [])
+        return [
+            "name": AmqpEngine.name(of: nodeId), "running": .bool(true), "mem_used": .long(usage?.residentBytes ?? 0),
+            "mem_limit": .long(node.environment.memoryBytes), "mem_alarm": .bool(messageMemory.isExceeded),
+            "disk_free": .long(disk?.free ?? 0), "disk_free_limit": .long(disk?.reserve ?? 0),
+            "disk_free_alarm": .bool(disk.map { $0.free < $0.reserve } ?? false), "fd_used": .long(files?.count ?? 0),
+            "fd_total": .long(files?.limit ?? 0), "sockets_used": .long(connections.count),
+            "sockets_total": .long(files?.limit ?? 0),
+            "uptime": .long(usage.map { Int(node.wallClock.milliseconds - $0.startedAt.milliseconds) } ?? 0),
+            "processors": .long(node.environment.loops.count), "connections": .long(connections.count),
+            "channels": .long(channels.count),
+            "consumers": .long(channels.reduce(0) { $0 + $1.consumers.count }),
+            "message_stats": measures(AmqpEngine.messageMeasures),
+            "churn_rates": measures(AmqpEngine.churnMeasures),
+            "listeners": .list(
+                listeners.map { name, listener in
+                    [
+                        "node": AmqpEngine.name(of: nodeId), "protocol": .text(name), "port": .long(Int(listener.port)),
+                        "ip_address": .text(listener.isWildcard ? "::" : listener.host),
+                    ]
+                }),
+        ]
+    }
+
+    var sample: AmqpSample {
+        var sample = sizes
+        let clients = connections
+        let channels = connections.flatMap(\.sortedChannels)
+        sample.events = meters.mapValues(\.count)
+        sample.connections = clients.count
+        sample.blockedConnections = clients.count(where: \.isBlocked)
+        sample.channels = channels.count
+        sample.publishers = channels.count { $0.published.count > 0 }
+        sample.consumers = channels.reduce(0) { $0 + $1.consumers.count }
+        sample.hasMemoryAlarm = messageMemory.isExceeded
+        sample.hasDiskAlarm = !diskAlarms.isEmpty
+        sample.stalls = stalls
+        sample.queues = table.queues.values.compactMap(leaders.length)
+        return sample
+    }
+}
+
+extension AmqpConnectionState {
+    var name: FieldValue { .text(parameters.origin.map { "\($0.peer) -> \($0.local)" } ?? "") }
+
+    fileprivate var peerFields: FieldTable {
+        [
+            "peer_host": .text(parameters.origin?.peer.host ?? ""),
+            "peer_port": .long(Int(parameters.origin?.peer.port ?? 0)),
+        ]
+    }
+
+    fileprivate var ownerFields: FieldTable {
+        [
+            "node": AmqpEngine.name(of: engine.nodeId), "user": .text(parameters.user),
+            "vhost": .text(parameters.virtualHost),
+        ]
+    }
+
+    fileprivate var report: FieldTable {
+        guard let origin = parameters.origin else { return [:] }
+        return ownerFields + peerFields + [
+            "name": name, "state": .text(isBlocked ? "blocked" : "running"), "type": .text("network"),
+            "protocol": .text("AMQP 0-9-1"),
+            "host": .text(origin.local.host), "port": .long(Int(origin.local.port)), "ssl": .bool(origin.isEncrypted),
+            "auth_mechanism": .text(origin.mechanism), "timeout": .long(origin.heartbeatSeconds),
+            "frame_max": .long(parameters.maxFrame),
+            "channel_max": .long(parameters.maxChannels), "channels": .long(sortedChannels.count),
+            "connected_at": .long(Int(origin.time.milliseconds)), "client_properties": .table(origin.properties),
+        ] + (origin.properties["connection_name"].map { ["user_provided_name": $0] } ?? [:])
+    }
+}
+
+extension AmqpChannel {
+    fileprivate var name: FieldValue { .text("\(client.name.string ?? "") (\(number))") }
+
+    fileprivate var report: FieldTable {
+        client.ownerFields + [
+            "name": name, "number": .long(Int(number)), "state": .text(client.isBlocked ? "flow" : "running"),
+            "connection_details": .table(["name": client.name] + client.peerFields),
+            "confirm": .bool(mode == .confirming),
+            "transactional": .bool(mode == .transactional), "prefetch_count": .long(prefetch.each),
+            "global_prefetch_count": .long(prefetch.all), "consumer_count": .long(consumers.count),
+            "messages_unacknowledged": .long(unacked.count),
+            "messages_unconfirmed": .long(mode == .confirming ? pendingPublishCount : 0),
+            "messages_uncommitted": .long(uncommittedMessages.count),
+            "acks_uncommitted": .long(uncommittedAcknowledgements.reduce(0) { $0 + $1.deliveries.count }),
+            "message_stats": .table(
+                published.fields("publish", at: engine.loop.now) + delivered.fields("deliver_get", at: engine.loop.now)),
+        ]
+    }
+}
+
+extension Consumer {
+    fileprivate var report: FieldTable {
+        let client = channel.client
+        let queue = handle.queue
+        let details: FieldTable = [
+            "name": channel.name, "number": .long(Int(channel.number)), "connection_name": client.name,
+        ]
+        return [
+            "id": .text("\(channel.engine.nodeId) \(options.id)"), "consumer_tag": .text(tag),
+            "ack_required": .bool(needsAcknowledgements),
+            "exclusive": .bool(options.isExclusive), "prefetch_count": .long(options.prefetch),
+            "arguments": .table(arguments),
+            "consumer_timeout": .long(channel.engine.node.configuration.int("martlet.amqp.consumer.timeout.ms")),
+            "queue": .table(["name": .text(queue.name), "vhost": .text(queue.declaration.host)]),
+            "channel_details": .table(details + client.peerFields + client.ownerFields.without("vhost")),
+        ]
+    }
+}

@@ -1,0 +1,192 @@
+// Management API handlers for virtual hosts, users, permissions and policies.
+
+import Basics
+import ClusterImage
+import DataPath
+import ReplicaManagement
+
+extension ApiCall {
+    /// Definitions, and queues, removed per change when deleting a virtual host.
+    private static let removalBatchSize = 500
+
+    // MARK: Virtual hosts
+
+    func object(ofHost name: ShortString) -> FieldTable {
+        let stored = engine.table.object(DefinitionKey(.host, host: name)) ?? [:]
+        let metadata: FieldTable = [
+            "description": stored["description"] ?? .text(""), "tags": stored["tags"] ?? .array([]),
+            "default_queue_type": stored["default_queue_type"] ?? .text("classic"),
+        ]
+        return ["name": .text(name), "metadata": .table(metadata)] + metadata
+    }
+
+    func listHosts() throws {
+        let hosts = try virtualHosts()
+        queryBrokers(["queues": .bool(true)]) { [self] reports in
+            let statistics = ApiCall.statistics(in: reports)
+            let rows = hosts.map { vhost in
+                object(ofHost: vhost.name) + ["tracing": .bool(false)]
+                    + .sum(ApiCall.lengthMeasures, of: vhost.queues.values.compactMap { statistics[$0.id] })
+            }
+            if pathParameters.isEmpty { respond(rows: rows) } else { respond(rows[0]) }
+        }
+    }
+
+    /// Creates or updates a virtual host. Its creator gets full permissions.
+    func putHost() throws {
+        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a virtual host needs a name") }
+        var change = DefinitionChange()
+        let isNew = !accounts.exists(host: pathParameters[0])
+        change.set(
+            DefinitionKey(.host, host: pathParameters[0]).text, value: try StoredObject.value(.host, of: body).text)
+        if isNew, !caller.isTrusted {
+            let permissions: FieldTable = ["configure": .text(".*"), "write": .text(".*"), "read": .text(".*")]
+            change.set(DefinitionKey(.rights, host: pathParameters[0], name: caller.name).text, value: permissions.text)
+        }
+        commit(change, isNew: isNew)
+    }
+
+    /// Deletes a virtual host and its contents. Orphaned bindings are swept afterward.
+    func deleteHost() throws {
+        let vhost = try virtualHost()
+        guard !["/", accounts.defaultHost].contains(vhost.name) else {
+            throw ManagementError.invalid(
+                "the virtual host '\(vhost.name)' is always there; delete its queues and exchanges")
+        }
+        var change = DefinitionChange()
+        let stored = DefinitionKey.Kind.allCases.flatMap(engine.table.keys).filter {
+            $0.host == vhost.name && $0.kind != .host
+        }
+        let keys = stored.map(\.text) + vhost.exchanges.values.filter { $0.id != .zero }.map(\.key).sorted()
+        for key in keys.prefix(ApiCall.removalBatchSize) { change.remove(key) }
+        for queue in vhost.queues.values.sorted(by: { $0.id < $1.id }).prefix(ApiCall.removalBatchSize) {
+            if queue.home == nil { change.removeTopic(queue.id) } else { change.remove(queue.key) }
+        }
+        guard max(keys.count, vhost.queues.count) > ApiCall.removalBatchSize else {
+            change.remove(DefinitionKey(.host, host: vhost.name).text)
+            return commit(change)
+        }
+        engine.writer.commit(change) { [self] error in
+            attempt { if let error { throw error } else { try deleteHost() } }
+        }
+    }
+
+    // MARK: Users
+
+    /// Hides the password hash from non-administrators. Tools expect the field even if it is empty.
+    func redacted(_ user: FieldTable) -> FieldTable {
+        guard caller.has(.administrator) else { return user.without("password_hash") }
+        return user + (user["password_hash"] == nil ? ["password_hash": .text("")] : [:]) + ["limits": .table([:])]
+    }
+
+    func listUsers() throws {
+        let defined = engine.table.objects(.user)
+        let others = accounts.otherUsers.subtracting(defined.compactMap { $0["name"]?.name }).map {
+            name -> FieldTable in
+            ["name": .text(name), "tags": .array(accounts.tags(of: name).map { .text($0) })]
+        }
+        let rows = (defined + others).map(redacted)
+        guard !pathParameters.isEmpty else { return respond(rows: rows) }
+        guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+            throw ManagementError.missing("there is no user '\(pathParameters[0])'")
+        }
+        respond(row)
+    }
+
+    /// Builds a user's stored definition. Omitted tags are kept. An omitted password is cleared, as in RabbitMQ, except
+    /// for CLI commands, imports, and users whose password is defined elsewhere.
+    func definition(ofUser name: ShortString, object: FieldTable, keepsPassword: Bool) throws -> FieldTable {
+        let previous = engine.table.object(DefinitionKey(.user, host: "", name: name))
+        let value = try StoredObject.value(
+            .user, of: object + ["tags": .array(accounts.tags(of: name).map { .text($0) })])
+        let hash = value["password_hash"]?.string
+        let isOther = accounts.hasClusterPassword(name) || accounts.isDefault(name)
+        guard hash?.isEmpty ?? true else {
+            guard accounts.hasFixedPassword(name) else { return value }
+            throw ManagementError.invalid(
+                "'\(name)' has its password from martlet user or from the configuration; send only its tags")
+        }
+        guard isOther || hash == nil && keepsPassword else { return value }
+        return value.without("password_hash") + (previous?.without("name", "tags") ?? [:])
+    }
+
+    func putUser() throws {
+        guard !pathParameters[0].isEmpty else { throw ManagementError.invalid("a user needs a name") }
+        guard !accounts.isDisabled(pathParameters[0]) else { throw ManagementError.invalid(GuestAccess.disabledReason) }
+        // HTTP tools echo the empty hash that they read, but from the CLI it means "clear the password".
+        if caller.name.isEmpty, query["imported"] == nil, body["password_hash"]?.string == "",
+            accounts.otherUsers.contains(pathParameters[0])
+        {
+            throw ManagementError.invalid(
+                "'\(pathParameters[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away"
+            )
+        }
+        var change = DefinitionChange()
+        let key = DefinitionKey(.user, host: "", name: pathParameters[0])
+        change.set(
+            key.text,
+            value: try definition(ofUser: pathParameters[0], object: body, keepsPassword: caller.name.isEmpty).text)
+        commit(change, isNew: engine.table.object(key) == nil && !accounts.otherUsers.contains(pathParameters[0]))
+    }
+
+    /// Also removes the user's permissions, which closes its connections. A cluster user loses only its AMQP
+    /// definitions.
+    func deleteUser() throws {
+        guard !accounts.isDefault(pathParameters[0]) else {
+            throw ManagementError.invalid(
+                "'\(pathParameters[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
+            )
+        }
+        let keys = [.user, .rights, .topicRights].flatMap(engine.table.keys).filter { $0.name == pathParameters[0] }
+        guard !keys.isEmpty else {
+            throw accounts.hasClusterPassword(pathParameters[0])
+                ? ManagementError.invalid(
+                    "'\(pathParameters[0])' is a user of the cluster: martlet user delete removes it")
+                : ManagementError.missing("there is no user '\(pathParameters[0])'")
+        }
+        var change = DefinitionChange()
+        for key in keys { change.remove(key.text) }
+        commit(change)
+    }
+
+    // MARK: Permissions and policies
+
+    func list(_ kind: DefinitionKey.Kind, ofUser user: ShortString) {
+        respond(rows: engine.table.objects(kind).filter { $0["user"]?.name == user })
+    }
+
+    /// The keys whose leading components match the path parameters.
+    private func keys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
+        let hosts = Set(try virtualHosts().map(\.name))
+        return engine.table.keys(kind).filter {
+            hosts.contains($0.host) && $0.names.starts(with: pathParameters.dropFirst())
+        }
+    }
+
+    private func existingKeys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
+        guard case let found = try keys(kind), !found.isEmpty else {
+            throw ManagementError.missing(
+                "found no \(kind.rawValue) for '\(pathParameters[1])' in the virtual host '\(pathParameters[0])'")
+        }
+        return found
+    }
+
+    func list(_ kind: DefinitionKey.Kind) throws { respond(rows: try keys(kind).compactMap(engine.table.object)) }
+    func show(_ kind: DefinitionKey.Kind) throws { respond(engine.table.object(try existingKeys(kind)[0]) ?? [:]) }
+
+    func put(_ kind: DefinitionKey.Kind) throws {
+        guard !pathParameters[1].isEmpty else { throw ManagementError.invalid("the name is empty") }
+        let key = DefinitionKey(
+            kind, host: try virtualHost().name, name: pathParameters[1],
+            exchange: kind == .topicRights ? try body.name("exchange") : nil)
+        var change = DefinitionChange()
+        change.set(key.text, value: try StoredObject.value(kind, of: body).text)
+        commit(change, isNew: engine.table.object(key) == nil)
+    }
+
+    func delete(_ kind: DefinitionKey.Kind) throws {
+        var change = DefinitionChange()
+        for key in try existingKeys(kind) { change.remove(key.text) }
+        commit(change)
+    }
+}

@@ -1,0 +1,197 @@
+// Management API handlers for the overview, nodes, health checks and definitions export.
+
+import Basics
+import ClusterImage
+import DataPath
+import Log
+import MetadataService
+import ReplicaManagement
+
+extension ApiCall {
+    /// The RabbitMQ version that Martlet emulates. Tools use it to choose their requests.
+    private static let emulatedVersion = FieldValue.text("4.2.5")
+
+    private static let unresponsiveNode: FieldTable = [
+        "running": .bool(false), "uptime": .long(0), "processors": .long(0), "fd_total": .long(0),
+        "mem_limit": .long(0),
+        "disk_free_limit": .long(0), "mem_alarm": .bool(false), "disk_free_alarm": .bool(false),
+    ]
+
+    var clusterName: FieldValue { .text(engine.node.identity.clusterId) }
+
+    private var product: FieldTable {
+        [
+            "rabbitmq_version": ApiCall.emulatedVersion, "product_name": .text("Martlet"),
+            "product_version": .text(programVersion),
+        ]
+    }
+
+    func showOverview() {
+        queryBrokers(["node": .bool(true), "queues": .bool(true)]) { [self] reports in
+            let hosts = try virtualHosts()
+            let statistics = ApiCall.statistics(in: reports)
+            let queues = hosts.flatMap(\.queues.values)
+            let nodes = caller.has(.monitoring) ? reports.compactMap { $0["node"]?.table } : []
+            let own = queues.compactMap { statistics[$0.id] }
+            let total = { (name: String) in FieldValue.long(nodes.reduce(0) { $0 + $1.count(name) }) }
+            let stats = (caller.has(.monitoring) ? nodes : own).compactMap { $0["message_stats"]?.table }
+            let objects: FieldTable = [
+                "connections": total("connections"), "channels": total("channels"),
+                "consumers": .long(own.reduce(0) { $0 + $1.count("consumers") }),
+                "queues": .long(queues.count), "exchanges": .long(hosts.reduce(0) { $0 + $1.exchanges.count + 1 }),
+            ]
+            let overview: FieldTable = [
+                "management_version": ApiCall.emulatedVersion, "erlang_version": .text("none"),
+                "erlang_full_version": .text("none"),
+                "cluster_name": clusterName, "node": AmqpEngine.name(of: engine.nodeId), "rates_mode": .text("basic"),
+                "statistics_db_event_queue": .long(0), "object_totals": .table(objects),
+                "queue_totals": .table(.sum(ApiCall.lengthMeasures, of: own)),
+                "message_stats": .table(.sum(AmqpEngine.messageMeasures.map(\.key), of: stats)),
+                "churn_rates": .table(
+                    .sum(AmqpEngine.churnMeasures.map(\.key), of: nodes.compactMap { $0["churn_rates"]?.table })),
+                "listeners": .list(nodes.flatMap { $0.list("listeners") }),
+                "exchange_types": .list(
+                    (Exchange.Kind.allCases.map(\.rawValue) + ["\(Exchange.delayedType)"]).map {
+                        ["name": .text($0), "enabled": .bool(true)]
+                    }),
+            ]
+            respond(product + overview)
+        }
+    }
+
+    func listNodes() {
+        // Placeholders for Erlang-specific fields that tools expect.
+        let common: FieldTable = [
+            "type": .text("disc"), "partitions": .array([]), "enabled_plugins": .array([]),
+            "rates_mode": .text("basic"),
+            "os_pid": .text("0"),
+            "run_queue": .long(0), "proc_used": .long(0), "proc_total": .long(0),
+        ]
+        queryBrokers(["node": .bool(true)]) { [self] reports in
+            let rows = engine.context.view.image.brokers.map { id, broker -> FieldTable in
+                let name = AmqpEngine.name(of: id)
+                let reported = reports.compactMap { $0["node"]?.table }.first { $0["name"] == name }
+                return
+                    (reported?.without("listeners", "churn_rates", "message_stats") ?? ["name": name]
+                    + ApiCall.unresponsiveNode)
+                    + common
+                    + ["being_drained": .bool(broker.isShuttingDown)]
+            }
+            guard !pathParameters.isEmpty else { return respond(rows: rows) }
+            guard let row = rows.first(where: { $0["name"]?.name == pathParameters[0] }) else {
+                throw ManagementError.missing("there is no node '\(pathParameters[0])'")
+            }
+            respond(row)
+        }
+    }
+
+    // MARK: Checks
+
+    private func respond(failure: String?, more: FieldTable = [:]) {
+        let result: FieldTable =
+            failure.map { ["status": .text("failed"), "reason": .text($0)] } ?? ["status": .text("ok")]
+        respond(Outcome(status: failure == nil ? 200 : 503, value: .table(result + more)))
+    }
+
+    func checkAlarms(of nodes: [NodeId]?) {
+        guard engine.hasSession else { return checkService() }
+        queryBrokers(["node": .bool(true)], of: nodes) { [self] reports in
+            let alarms = reports.compactMap { $0["node"]?.table }.flatMap { node in
+                [("mem_alarm", "memory"), ("disk_free_alarm", "disk")].filter { node[$0.0]?.isTrue ?? false }.map {
+                    (_: ShortString, resource: String) -> FieldTable in
+                    ["node": node["name"] ?? .void, "resource": .text(resource)]
+                }
+            }
+            respond(
+                failure: alarms.isEmpty ? nil : "publishers wait for memory or for room on a disk",
+                more: alarms.isEmpty ? [:] : ["alarms": .list(alarms)])
+        }
+    }
+
+    func checkService() {
+        let isServing =
+            engine.context.view.image.brokers[engine.nodeId].map { !$0.isFenced && !$0.isShuttingDown } ?? false
+        respond(
+            failure: isServing && engine.hasSession
+                ? nil : "the broker is fenced, out of contact with the cluster, or shutting down")
+    }
+
+    /// The path has a port, or protocols with commas between them.
+    func checkListener(_ field: ShortString) {
+        let wanted = pathParameters[0].description.split(separator: ",").map {
+            ["amqp091": "amqp", "amqps": "amqp/ssl"][$0] ?? String($0)
+        }
+        queryBrokers(["node": .bool(true)], of: [engine.nodeId]) { [self] reports in
+            let open = reports.flatMap { $0["node"]?.table?.list("listeners") ?? [] }.compactMap { $0[field] }
+            let missing = wanted.first { name in !open.contains { $0.displayText == name } }
+            let named = missing ?? pathParameters[0].description
+            let value = Int(named).map(FieldValue.long) ?? .text(named)
+            respond(
+                failure: missing.map { _ in "No active listener" },
+                more: missing == nil ? [field: value] : ["missing": value, ShortString("\(field)s".utf8): .array(open)])
+        }
+    }
+
+    // MARK: Definitions
+
+    /// Exports all durable definitions. A single virtual host's export omits its name and the users.
+    func export() throws {
+        let hosts = try virtualHosts()
+        let own = Set(hosts.map(\.name))
+        func stored(_ kind: DefinitionKey.Kind) -> [FieldTable] {
+            engine.table.objects(kind).filter { $0["vhost"]?.name.map(own.contains) ?? false }
+        }
+        let limits = stored(.operatorPolicy).map { policy -> FieldTable in
+            [
+                "vhost": policy["vhost"] ?? .void, "component": .text("operator_policy"),
+                "name": policy["name"] ?? .void,
+                "value": .table(policy.without("vhost", "name")),
+            ]
+        }
+        var lists: [(ShortString, [FieldTable])] = [
+            ("parameters", limits), ("policies", stored(.policy)),
+            ("queues", hosts.flatMap(\.queues.values).filter { $0.home == nil }.map(\.exported)),
+            (
+                "exchanges",
+                hosts.flatMap { vhost in
+                    vhost.exchanges.values.filter { $0.id != .zero }.map {
+                        vhost.object($0.declaration).without("policy")
+                    }
+                }
+            ),
+            (
+                "bindings",
+                hosts.flatMap { vhost in vhost.durableBindings.map { vhost.object($0).without("properties_key") } }
+            ),
+        ]
+        if pathParameters.isEmpty {
+            let access: [(ShortString, [FieldTable])] = [
+                ("users", engine.table.objects(.user).map(redacted)), ("vhosts", hosts.map { object(ofHost: $0.name) }),
+                ("permissions", stored(.rights)), ("topic_permissions", stored(.topicRights)),
+            ]
+            lists = access + lists
+        }
+        let fields = lists.map {
+            FieldTable.Field(name: $0, value: .list(pathParameters.isEmpty ? $1 : $1.map { $0.without("vhost") }))
+        }
+        respond(Outcome(value: .table(product + FieldTable(fields)), hasLists: true))
+    }
+}
+
+extension QueueDefinition {
+    /// Always includes the queue type, so that an import does not depend on the virtual host's default.
+    fileprivate var exported: FieldTable {
+        var named = declaration
+        named.arguments["x-queue-type"] = .text(declared.kind.rawValue)
+        return named.table
+    }
+}
+
+extension VirtualHost {
+    /// All but those to temporary queues.
+    fileprivate var durableBindings: [Binding] {
+        exchanges.values.flatMap(\.bindings).filter {
+            if case .queue(let name) = $0.destination { queues[name]?.home == nil } else { true }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+// Management API handlers for queues, combining their definitions with statistics from their leaders.
+
+import Basics
+import ClusterImage
+import DataPath
+import Environment
+import ReplicaManagement
+
+extension ApiCall {
+    static let lengthMeasures = ["messages", "messages_ready", "messages_unacknowledged"]
+
+    /// The queue that the path names.
+    func queue() throws -> QueueDefinition {
+        guard let queue = try virtualHost().queues[pathParameters[1]] else {
+            throw ManagementError.missing("no \(ResourceTitle.queue(pathParameters[1], in: pathParameters[0]))")
+        }
+        return queue
+    }
+
+    /// The leaders' statistics by queue ID.
+    static func statistics(in reports: [FieldTable]) -> [Uuid: FieldTable] {
+        Dictionary(reports.flatMap { $0.list("queues") }.compactMap { table in table.id.map { ($0, table) } }) {
+            first, _ in first
+        }
+    }
+
+    /// A queue whose leader did not respond is `down` and has no statistics.
+    private func object(_ queue: QueueDefinition, statistics: FieldTable?) -> FieldTable {
+        let location = engine.location(of: queue)
+        let vhost = engine.table.host(queue.declaration.host)
+        var object =
+            queue.declaration.table + [
+                "exclusive": .bool(queue.declaration.isExclusive), "type": .text(queue.declared.kind.rawValue),
+                "declared_by_amqp": .bool(queue.wasDeclared),
+                "state": .text(statistics == nil ? "down" : "running"), "policy": .optional(queue.policies.usual),
+                "operator_policy": .optional(queue.policies.ofOperator),
+                "effective_policy_definition": .table(vhost.policyDefinition(of: queue)),
+            ]
+        if let location { object["node"] = AmqpEngine.name(of: location.node) }
+        if let topic = engine.context.view.image.topics[queue.id], let partition = topic.partitions[0] {
+            object =
+                object + [
+                    "topic": .text(topic.name), "leader": object["node"] ?? .void,
+                    "members": .array(partition.replicas.map(AmqpEngine.name)),
+                    "online": .array(partition.inSync.map(AmqpEngine.name)),
+                ]
+        }
+        return object + (statistics?.without("id", "active") ?? [:])
+    }
+
+    func listQueues() throws {
+        let hosts = try virtualHosts()
+        queryBrokers(["queues": .bool(true)]) { [self] reports in
+            let statistics = ApiCall.statistics(in: reports)
+            respond(rows: hosts.flatMap(\.queues.values).map { object($0, statistics: statistics[$0.id]) })
+        }
+    }
+
+    /// Waits until `end` for a leader, because autoscalers treat a queue without statistics as empty.
+    func showQueue(until end: Instant) throws {
+        let queue = try queue()
+        let id = FieldValue.text("\(queue.id)")
+        // Query other brokers only if there are consumers, so that a hung broker does not delay an idle queue's
+        // autoscaler.
+        queryBrokers(["queues": id], of: engine.location(of: queue).map { [$0.node] } ?? []) { [self] found in
+            let statistics = ApiCall.statistics(in: found)[queue.id]
+            guard statistics != nil || engine.loop.now >= end else {
+                _ = engine.after(.milliseconds(100)) { [self] in attempt { try showQueue(until: end) } }
+                return
+            }
+            queryBrokers(["consumers": id], of: statistics?.count("consumers") ?? 0 > 0 ? nil : []) { [self] reports in
+                respond(
+                    object(queue, statistics: statistics) + ["consumer_details": .list(consumers(in: reports + found))])
+            }
+        }
+    }
+
+    /// Parses a queue declaration from a request body or definitions file.
+    static func queueDeclaration(_ name: ShortString, in host: ShortString, object: FieldTable) throws
+        -> QueueDeclaration
+    {
+        guard !name.isEmpty else { throw ManagementError.invalid("a queue needs a name") }
+        var arguments = try object.object("arguments")
+        if arguments["x-queue-type"] == .text("undefined") { arguments["x-queue-type"] = nil }
+        if arguments["x-queue-type"] == nil, let type = object["type"],
+            type.string.flatMap(QueueSettings.Kind.init) != nil
+        {
+            arguments["x-queue-type"] = type
+        }
+        return QueueDeclaration(
+            host: host, name: name, isPassive: false, isDurable: try object.flag("durable", else: true),
+            isExclusive: false,
+            isAutoDelete: try object.flag("auto_delete", else: false), arguments: arguments)
+    }
+
+    func declareQueue() throws {
+        let isNew = try virtualHost().queues[pathParameters[1]] == nil
+        try perform(
+            .declareQueue(ApiCall.queueDeclaration(pathParameters[1], in: pathParameters[0], object: body)),
+            outcome: Outcome(status: isNew ? 201 : 204))
+    }
+
+    func deleteQueue() throws {
+        let deletion = ClientMethod.Kind.deleteQueue(
+            try queue().name, ifUnused: query["if-unused"] == "true", ifEmpty: query["if-empty"] == "true")
+        try perform(deletion, outcome: Outcome(status: 204))
+    }
+}

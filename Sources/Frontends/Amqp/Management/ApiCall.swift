@@ -1,0 +1,221 @@
+// A management API request in progress: matches the route, checks the caller's role and responds once. Handlers are in
+// extensions. JSON is parsed and serialized on the thread pool.
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import DataPath
+import Environment
+import MetadataService
+
+final class ApiCall {
+    /// A handler's result.
+    struct Outcome: Sendable {
+        var status = 200
+        var value: FieldValue?
+        var location: String?
+        /// The value is an object with lists, which are not sorted yet.
+        var hasLists = false
+    }
+
+    /// The limit on concurrent requests.
+    private static let maxRunning = 256
+    /// A channel waits for 30 seconds for a leader, and for 60 for a commit.
+    private static let channelTimeout = Duration.seconds(70)
+
+    let engine: AmqpEngine
+    let caller: ApiUser
+    let accounts: Accounts
+    let method: String
+    let query: [String: String]
+    let body: FieldTable
+    var reason: String?
+    /// The path segments that match the route's wildcards.
+    private(set) var pathParameters: [ShortString] = []
+    private var completion: ((Result<Outcome, ManagementError>) -> Void)?
+    private var internalChannel: (InternalChannel, timer: TimerToken)?
+
+    init(_ method: String, query: [String: String] = [:], body: FieldTable, by caller: ApiUser, engine: AmqpEngine) {
+        self.method = method
+        self.query = query
+        self.body = body
+        self.caller = caller
+        self.engine = engine
+        accounts = Accounts(engine.context.replicas)
+    }
+
+    /// `completion` runs on any thread.
+    static func serve(
+        _ request: ManagementRequest, by caller: ApiUser, engine: AmqpEngine,
+        completion: @escaping @Sendable (ManagementResponse) -> Void
+    ) {
+        guard caller.has(.management) else {
+            return completion(ManagementError.refused("Not management user").response)
+        }
+        guard engine.runningCalls < maxRunning, engine.node.brokerEpoch >= 0 else {
+            return completion(
+                ManagementError.unavailable("the node starts, or has \(maxRunning) requests at work: try again")
+                    .response)
+        }
+        engine.runningCalls += 1
+        let respond = { (result: Result<Outcome, ManagementError>) in
+            engine.context.runOnPool({ completion(response(result, request: request)) }) { engine.runningCalls -= 1 }
+        }
+        engine.context.runOnPool({ Result { try object(request.body) }.mapError(ManagementError.of) }) { parsed in
+            switch parsed {
+            case .failure(let problem): respond(.failure(problem))
+            case .success(let body):
+                guard !engine.isClosed else { return }
+                let call = ApiCall(request.method, query: request.query, body: body, by: caller, engine: engine)
+                call.reason = request.reason
+                call.start(request.path, onResult: respond)
+            }
+        }
+    }
+
+    private static func object(_ bytes: ByteSlice) throws -> FieldTable {
+        guard !bytes.isEmpty else { return [:] }
+        let value: JsonValue
+        do {
+            value = try JsonReader.read(ByteSlice(Array(decodeText(bytes.array).utf8)))
+        } catch {
+            throw ManagementError.invalid("the body is no JSON: \(error)")
+        }
+        guard let table = try FieldValue(value).table else {
+            throw ManagementError.invalid("the body must be an object of JSON")
+        }
+        return table
+    }
+
+    private static func response(_ result: Result<Outcome, ManagementError>, request: ManagementRequest)
+        -> ManagementResponse
+    {
+        do {
+            let outcome = try result.get()
+            var response = ManagementResponse(status: outcome.status, location: outcome.location)
+            try outcome.value.map {
+                request.method == "GET"
+                    ? try Selection(query: request.query).apply(to: $0, hasLists: outcome.hasLists) : $0
+            }?.json.append(
+                to: &response.body)
+            return response
+        } catch {
+            return ManagementError.of(error).response
+        }
+    }
+
+    func start(_ path: [[UInt8]], onResult: @escaping (Result<Outcome, ManagementError>) -> Void) {
+        completion = onResult
+        attempt {
+            guard path.allSatisfy({ $0.count <= 255 }) else {
+                throw ManagementError.invalid("a name may have 255 bytes")
+            }
+            let matching = ApiRoute.all.filter { $0.matches(path) }
+            guard let route = matching.first(where: { $0.method == method }) else {
+                guard matching.isEmpty else {
+                    throw ManagementError.wrongMethod("expected \(matching.map(\.method).joined(separator: ", "))")
+                }
+                throw ManagementError.missing("Martlet has no such part of the management API")
+            }
+            guard caller.has(route.role) || caller.name.isEmpty && method == "GET" else {
+                throw ManagementError.refused("Not \(route.role == .monitoring ? "monitor" : route.role.rawValue) user")
+            }
+            pathParameters = zip(route.parts, path).filter { $0.0 == "*" }.map { ShortString($1) }
+            try route.handle(self)
+        }
+    }
+
+    // MARK: Responding
+
+    /// Runs `step` and turns a thrown error into the response.
+    func attempt(_ step: () throws -> Void) {
+        do { try step() } catch { finish(.failure(.of(error))) }
+    }
+
+    private func finish(_ result: Result<Outcome, ManagementError>) {
+        if let (internalChannel, timer) = internalChannel.take() {
+            engine.loop.cancel(timer)
+            internalChannel.end()
+        }
+        completion.take()?(result)
+    }
+
+    func respond(_ outcome: Outcome) {
+        guard let (internalChannel, _) = internalChannel else { return finish(.success(outcome)) }
+        internalChannel.close { self.finish(.success(outcome)) }
+    }
+
+    func respond(_ object: FieldTable) { respond(Outcome(value: .table(object))) }
+    func respond(rows: [FieldTable]) { respond(Outcome(value: .list(rows))) }
+    func respond(isNew: Bool) { respond(Outcome(status: isNew ? 201 : 204)) }
+
+    // MARK: Virtual hosts
+
+    private func isAdmitted(to name: ShortString) -> Bool {
+        accounts.admissionError(ConnectionParameters(user: caller.name, virtualHost: name, isTrusted: caller.isTrusted))
+            == nil
+    }
+
+    func maySee(_ name: ShortString) -> Bool { caller.has(.monitoring) || isAdmitted(to: name) }
+
+    var hostNames: [ShortString] {
+        Array(Set(["/", accounts.defaultHost] + engine.table.objects(.host).compactMap { $0["name"]?.name }))
+    }
+
+    /// The virtual host in the path. Callers need permissions on it, except administrators and, for GET, monitoring
+    /// users.
+    func virtualHost() throws -> VirtualHost {
+        guard accounts.exists(host: pathParameters[0]) else {
+            throw ManagementError.missing(
+                "there is no virtual host '\(pathParameters[0])'; martlet amqp vhost add makes it")
+        }
+        guard
+            caller.has(.administrator)
+                || (method == "GET" ? maySee(pathParameters[0]) : isAdmitted(to: pathParameters[0]))
+        else {
+            throw ManagementError.refused("User not authorised to access virtual host")
+        }
+        return engine.table.host(pathParameters[0])
+    }
+
+    /// The virtual host in the path or, if there is none, all that are visible to the caller.
+    func virtualHosts() throws -> [VirtualHost] {
+        pathParameters.isEmpty ? hostNames.filter(maySee).map(engine.table.host) : [try virtualHost()]
+    }
+
+    // MARK: Operations
+
+    /// Opens an internal channel as the caller in the path's virtual host. It closes with the response.
+    func openChannel(requeuesAsUndelivered: Bool = false) throws -> InternalChannel {
+        var parameters = ConnectionParameters(
+            user: caller.name, virtualHost: try virtualHost().name, isTrusted: caller.isTrusted)
+        parameters.requeuesAsUndelivered = requeuesAsUndelivered
+        parameters.audit = caller.audit
+        parameters.isImpersonator = requeuesAsUndelivered || caller.name.isEmpty || caller.tags.contains("impersonator")
+        if let error = accounts.admissionError(parameters) { throw error }
+        let created = InternalChannel(parameters, engine: engine) { self.finish(.failure(.of($0))) }
+        let timer = engine.after(ApiCall.channelTimeout) {
+            self.finish(.failure(.unavailable("a leader has not answered in time: start its brokers")))
+        }
+        internalChannel = (created, timer)
+        return created
+    }
+
+    /// Runs one AMQP method on an internal channel and responds.
+    func perform(_ kind: ClientMethod.Kind, outcome: Outcome) throws {
+        try openChannel().run([InternalChannel.command(kind)]) { _ in self.respond(outcome) }
+    }
+
+    func commit(_ change: DefinitionChange, isNew: Bool = false) {
+        engine.writer.commit(change) { [self] error in
+            attempt { if let error { throw error } else { respond(isNew: isNew) } }
+        }
+    }
+
+    func queryBrokers(
+        _ request: FieldTable, of nodes: [NodeId]? = nil, completion: @escaping ([FieldTable]) throws -> Void
+    ) {
+        engine.clusterQueries.send(request, of: nodes) { reports in self.attempt { try completion(reports) } }
+    }
+}

@@ -1,0 +1,293 @@
+// The wire format of peer messages: a tag for each case, then its values in order. Numbers are varlongs and byte
+// strings are length-prefixed. A broker rejects the whole request if it cannot decode one message, so send a new case
+// only to brokers with a `ClusterFeature` for it.
+
+import Basics
+import Bytes
+import ShareGroups
+
+struct MalformedPeerMessage: Error {}
+
+struct PeerMessageReader {
+    private var reader: ByteReader
+
+    init(_ bytes: ByteSlice) { reader = ByteReader(bytes) }
+
+    var isAtEnd: Bool { reader.remaining == 0 }
+
+    mutating func number() throws -> Int64 { try reader.readVarlong("number") }
+    mutating func count() throws -> Int { Int(try Int32(exactly: number()).flatMap { $0 < 0 ? nil : $0 }.orThrow()) }
+    fileprivate mutating func id() throws -> Int64 {
+        if case let id = try number(), (0..<1 << 62).contains(id) { id } else { throw MalformedPeerMessage() }
+    }
+    fileprivate mutating func client() throws -> UInt64 { UInt64(bitPattern: try number()) }
+    fileprivate mutating func uuid() throws -> Uuid { try reader.readUuid("id") }
+    fileprivate mutating func bytes() throws -> ByteSlice { try reader.readSlice(count(), field: "bytes") }
+    fileprivate mutating func epoch() throws -> LeaderEpoch { LeaderEpoch(Int32(clamping: try number())) }
+    fileprivate mutating func disposition() throws -> Disposition { try Disposition(rawValue: number()).orThrow() }
+    fileprivate mutating func message() throws -> Message { try Message(envelope: bytes(), body: bytes()).orThrow() }
+
+    private mutating func table() throws -> FieldTable {
+        var fields = FieldReader(try bytes())
+        return try fields.table()
+    }
+
+    /// Each element takes at least one byte, so the input size bounds memory use.
+    fileprivate mutating func list<Element>(_ element: (inout PeerMessageReader) throws -> Element) throws -> [Element]
+    {
+        var elements: [Element] = []
+        for _ in 0..<(try count()) { elements.append(try element(&self)) }
+        return elements
+    }
+
+    mutating func peerMessage() throws -> PeerMessage {
+        switch try number() {
+        case 0: try .call(queue: uuid(), term: number(), call())
+        case 1: try .event(queue: uuid(), term: number(), event())
+        case 2: try .reattachRequest(queue: uuid(), epoch())
+        case 3: try .reattachResponse(queue: uuid(), epoch())
+        case 4: try .credit(client: client(), byteCount: count())
+        case 5: try .reply(host: ShortString(bytes()), address: ShortString(bytes()), message())
+        case 6: try .catchUp(Offset(id()))
+        case 7: try .caughtUp(Offset(id()))
+        case 8: try .query(number: number(), table())
+        case 9: try .report(number: number(), table())
+        case 10: try .handover(queue: uuid(), bounds())
+        default: throw MalformedPeerMessage()
+        }
+    }
+
+    private mutating func bounds() throws -> DeliveryBounds {
+        var bounds = DeliveryBounds(end: try id())
+        bounds.reservationId = try number()
+        for _ in 0..<(try count()) { try bounds.raise(level: count(), to: id()) }
+        return bounds
+    }
+
+    private mutating func call() throws -> QueueCall {
+        switch try number() {
+        case 0: try .attach(attachment(nil))
+        case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
+        case 2: try .dispose(list { try $0.id() }, consumer: number(), disposition())
+        case 3: try .cancel(consumer: number())
+        case 4: try .setPrefetch(consumer: number(), prefetch: count())
+        case 5: try .request(number: number(), request())
+        case 6: try .attach(attachment(epoch()))
+        default: throw MalformedPeerMessage()
+        }
+    }
+
+    private mutating func attachment(_ epoch: LeaderEpoch?) throws -> Attachment {
+        try Attachment(
+            consumers: list { try $0.options() }, claims: list { try ($0.ref(), $0.number()) },
+            unstored: list { try ($0.id(), $0.disposition()) }, deliveryEpoch: epoch)
+    }
+
+    private mutating func request() throws -> QueueRequest {
+        switch try number() {
+        case 0: .count
+        case 1: .get
+        case 2: .purge
+        case 3: try .consume(options())
+        case 4: .sync
+        case 5: .flush
+        default: throw MalformedPeerMessage()
+        }
+    }
+
+    private mutating func options() throws -> ConsumerOptions {
+        var options = try ConsumerOptions(
+            id: number(), client: client(), prefetch: count(), priority: Int(number()), isExclusive: number() != 0)
+        switch try number() {
+        case 0: options.start = .next
+        case 1: options.start = .last
+        case 2: options.start = .offset(try number())
+        default: options.start = .time(Timestamp(milliseconds: try number()))
+        }
+        return options
+    }
+
+    private mutating func ref() throws -> MessageRef {
+        let (id, bodyCount, priority) = try (id(), count(), count())
+        return MessageRef(id: id, bodyBytes: bodyCount, priority: priority == 0 ? nil : priority - 1)
+    }
+
+    private mutating func entry() throws -> QueuedMessage {
+        try QueuedMessage(id: id(), message: message(), requeueCount: count(), isPossiblyDelivered: number() != 0)
+    }
+
+    private mutating func event() throws -> QueueEvent {
+        switch try number() {
+        case 0: .detached
+        case 1: try .appended(number: number(), appendResult())
+        case 2: try .deliver(consumer: number(), client: client(), entry())
+        case 3:
+            try .response(
+                number: number(),
+                QueueResponse(
+                    readyCount: count(), consumerCount: count(), start: id(),
+                    rejection: QueueResponse.Rejection(rawValue: number()),
+                    entry: list { try $0.entry() }.first))
+        case 4: try .stored(count: Int(id()))
+        case 5: try .displaced(consumer: number())
+        case 6: try .truncated(end: id())
+        default: throw MalformedPeerMessage()
+        }
+    }
+
+    private mutating func appendResult() throws -> QueueAppendResult {
+        switch try number() {
+        case 0: .stored
+        case 1: try .full(fitting: list { try $0.count() })
+        case 2: .retry
+        case 3: .diskFull
+        default: .failed
+        }
+    }
+}
+
+extension Optional {
+    fileprivate func orThrow() throws -> Wrapped { if let self { self } else { throw MalformedPeerMessage() } }
+}
+
+extension ByteWriter {
+    mutating func put(_ numbers: Int64...) { for number in numbers { writeVarlong(number) } }
+
+    private mutating func put(counts: Int...) { for count in counts { writeVarlong(Int64(Int32(clamping: count))) } }
+
+    private mutating func put(bytes: ByteSlice...) {
+        for part in bytes {
+            put(counts: part.count)
+            write(part)
+        }
+    }
+
+    private mutating func put(_ tag: Int64, queue: Uuid, number: Int64) {
+        put(tag)
+        writeUuid(queue)
+        put(number)
+    }
+
+    private mutating func put(_ tag: Int64, number: Int64, table: FieldTable) {
+        var inner = ByteWriter(capacity: 256)
+        inner.write(table: table)
+        put(tag, number)
+        put(bytes: inner.finishSlice())
+    }
+
+    mutating func put(_ peerMessage: PeerMessage) {
+        switch peerMessage {
+        case .call(let queue, let term, let call):
+            put(0, queue: queue, number: term)
+            put(call)
+        case .event(let queue, let term, let event):
+            put(1, queue: queue, number: term)
+            put(event)
+        case .reattachRequest(let queue, let epoch): put(2, queue: queue, number: Int64(epoch.rawValue))
+        case .reattachResponse(let queue, let epoch): put(3, queue: queue, number: Int64(epoch.rawValue))
+        case .credit(let client, let count): put(4, Int64(bitPattern: client), Int64(count))
+        case .reply(let host, let address, let message):
+            put(5)
+            put(bytes: ByteSlice(host.bytes), ByteSlice(address.bytes), message.envelope, message.body)
+        case .catchUp(let offset): put(6, offset.rawValue)
+        case .caughtUp(let offset): put(7, offset.rawValue)
+        case .query(let number, let table): put(8, number: number, table: table)
+        case .report(let number, let table): put(9, number: number, table: table)
+        case .handover(let queue, let bounds):
+            put(10, queue: queue, number: bounds.commonEnd)
+            put(bounds.reservationId, Int64(bounds.overtakingLevels.count))
+            for level in bounds.overtakingLevels { put(Int64(level), bounds.end(of: level)) }
+        }
+    }
+
+    private mutating func put(_ call: QueueCall) {
+        switch call {
+        case .attach(let attachment):
+            if let epoch = attachment.deliveryEpoch { put(6, Int64(epoch.rawValue)) } else { put(0) }
+            put(counts: attachment.consumers.count)
+            for options in attachment.consumers { put(options) }
+            put(counts: attachment.claims.count)
+            for (ref, consumer) in attachment.claims {
+                put(ref.id, Int64(ref.bodyBytes), Int64((ref.priority ?? -1) + 1), consumer)
+            }
+            put(counts: attachment.unstored.count)
+            for (id, disposition) in attachment.unstored { put(id, disposition.rawValue) }
+        case .append(let number, let batch, let isRepeated):
+            put(1, number)
+            put(bytes: batch)
+            put(isRepeated ? 1 : 0)
+        case .dispose(let ids, let consumer, let disposition):
+            put(counts: 2, ids.count)
+            for id in ids { put(id) }
+            put(consumer, disposition.rawValue)
+        case .cancel(let consumer): put(3, consumer)
+        case .setPrefetch(let consumer, let prefetch): put(4, consumer, Int64(prefetch))
+        case .request(let number, let request):
+            put(5, number)
+            put(request)
+        }
+    }
+
+    private mutating func put(_ request: QueueRequest) {
+        switch request {
+        case .count: put(0)
+        case .get: put(1)
+        case .purge: put(2)
+        case .consume(let options):
+            put(3)
+            put(options)
+        case .sync: put(4)
+        case .flush: put(5)
+        }
+    }
+
+    private mutating func put(_ options: ConsumerOptions) {
+        put(
+            options.id, Int64(bitPattern: options.client), Int64(options.prefetch), Int64(options.priority),
+            options.isExclusive ? 1 : 0)
+        switch options.start {
+        case .next: put(0)
+        case .last: put(1)
+        case .offset(let offset): put(2, offset)
+        case .time(let time): put(3, time.milliseconds)
+        }
+    }
+
+    private mutating func put(_ entry: QueuedMessage) {
+        put(entry.id)
+        put(bytes: entry.message.envelope, entry.message.body)
+        put(counts: entry.requeueCount, entry.isPossiblyDelivered ? 1 : 0)
+    }
+
+    private mutating func put(_ event: QueueEvent) {
+        switch event {
+        case .detached: put(0)
+        case .appended(let number, let appendResult):
+            put(1, number)
+            put(appendResult)
+        case .deliver(let consumer, let client, let entry):
+            put(2, consumer, Int64(bitPattern: client))
+            put(entry)
+        case .response(let number, let response):
+            put(3, number)
+            put(counts: response.readyCount, response.consumerCount)
+            put(response.start, response.rejection?.rawValue ?? 0, response.entry == nil ? 0 : 1)
+            if let entry = response.entry { put(entry) }
+        case .stored(let count): put(4, Int64(count))
+        case .displaced(let consumer): put(5, consumer)
+        case .truncated(let end): put(6, end)
+        }
+    }
+
+    private mutating func put(_ appendResult: QueueAppendResult) {
+        switch appendResult {
+        case .stored: put(0)
+        case .full(let fitting):
+            put(counts: 1, fitting.count)
+            for index in fitting { put(counts: index) }
+        case .retry: put(2)
+        case .diskFull: put(3)
+        case .failed: put(4)
+        }
+    }
+}

@@ -1,0 +1,135 @@
+// The protocol between a client's broker and a queue leader. Local and remote queue leaders use the same messages.
+
+import Basics
+import Bytes
+import ShareGroups
+
+enum PeerMessage {
+    /// To a queue leader. `term` increases with each attachment, and messages from earlier terms are ignored.
+    case call(queue: Uuid, term: Int64, QueueCall)
+    /// From the leader of a queue.
+    case event(queue: Uuid, term: Int64, QueueEvent)
+    /// A new leader asks every broker that uses the queue to reattach. All brokers respond with `reattachResponse`.
+    case reattachRequest(queue: Uuid, LeaderEpoch)
+    case reattachResponse(queue: Uuid, LeaderEpoch)
+    /// A former leader's exact delivery bounds, sent before `reattachResponse`. Needs `ClusterFeature.queueRecovery`.
+    case handover(queue: Uuid, DeliveryBounds)
+    /// Returns flow-control credit for delivery bytes that a client has read.
+    case credit(client: UInt64, byteCount: Int)
+    /// For the channel that waits for direct replies at `address`.
+    case reply(host: ShortString, address: ShortString, Message)
+    /// Asks for `caughtUp` when the receiver has the definitions below an offset of the metadata log.
+    case catchUp(Offset)
+    case caughtUp(Offset)
+    /// For the management API (`ClusterQueries`).
+    case query(number: Int64, FieldTable)
+    case report(number: Int64, FieldTable)
+}
+
+/// How a channel settles a delivery.
+enum Disposition: Int64 {
+    case acknowledged
+    case requeued
+    case rejected
+    /// The message never reached the client, so the delivery is not counted.
+    case unsent
+
+    /// Whether the disposition is resent to new leaders until stored. Requeues are not, because unclaimed messages are
+    /// requeued anyway.
+    var mustBeStored: Bool { self == .acknowledged || self == .rejected }
+}
+
+/// Where a consumer of a stream begins.
+enum StreamStart {
+    case next
+    /// The last batch.
+    case last
+    case offset(Int64)
+    case time(Timestamp)
+}
+
+/// The consumer settings that a queue leader needs.
+struct ConsumerOptions {
+    /// Unique at its broker, and above 0.
+    let id: Int64
+    let client: UInt64
+    /// The limit on unacked messages. Zero means unlimited.
+    var prefetch: Int
+    let priority: Int
+    let isExclusive: Bool
+    var start = StreamStart.next
+}
+
+/// A broker's complete state for a queue. It replaces the leader's state for that broker.
+struct Attachment {
+    var consumers: [ConsumerOptions] = []
+    /// The unacked messages, each with its consumer ID, or 0 for basic.get.
+    var claims: [(mark: MessageRef, consumer: Int64)] = []
+    /// Dispositions that no leader has confirmed as stored.
+    var unstored: [(id: Int64, Disposition)] = []
+    /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.
+    var deliveryEpoch: LeaderEpoch?
+}
+
+enum QueueRequest {
+    /// Gets the message and consumer counts, and marks the queue as used.
+    case count
+    case get
+    case purge
+    case consume(ConsumerOptions)
+    /// Completes when earlier calls have taken effect.
+    case sync
+    /// Completes when earlier calls are also stored.
+    case flush
+}
+
+enum QueueCall {
+    case attach(Attachment)
+    /// A record batch. `isRepeated`: the log may have it already.
+    case append(number: Int64, ByteSlice, isRepeated: Bool)
+    case dispose([Int64], consumer: Int64, Disposition)
+    case cancel(consumer: Int64)
+    case setPrefetch(consumer: Int64, prefetch: Int)
+    case request(number: Int64, QueueRequest)
+}
+
+struct QueueResponse {
+    enum Rejection: Int64 {
+        case exclusiveUse = 1
+        case tooManyConsumers
+    }
+
+    var readyCount = 0
+    var consumerCount = 0
+    /// Where a consumer of a stream begins, or the rank of a consumer of a queue.
+    var start: Int64 = 0
+    var rejection: Rejection?
+    /// The message returned by basic.get.
+    var entry: QueuedMessage?
+}
+
+/// The leader's response to an append.
+enum QueueAppendResult {
+    case stored
+    /// Nothing was stored. The messages at these batch indices would fit; the others are rejected.
+    case full(fitting: [Int])
+    /// A retriable failure. The batch may have been stored.
+    case retry
+    case diskFull
+    /// A permanent failure.
+    case failed
+}
+
+enum QueueEvent {
+    /// The broker does not lead the queue, or knows nothing of this term. Attach again.
+    case detached
+    case appended(number: Int64, QueueAppendResult)
+    case deliver(consumer: Int64, client: UInt64, QueuedMessage)
+    case response(number: Int64, QueueResponse)
+    /// The number of acks and rejects stored in this term.
+    case stored(count: Int)
+    /// Another consumer has become the exclusive or active one. Needs `ClusterFeature.queueRecovery`.
+    case displaced(consumer: Int64)
+    /// Rejects an attachment with messages from this offset on, which the log has lost. Forget them, and attach again.
+    case truncated(end: Int64)
+}

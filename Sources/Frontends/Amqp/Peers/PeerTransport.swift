@@ -1,0 +1,199 @@
+// Delivers peer messages to brokers, including this one, in order and without duplicates.
+//
+// Each pair of brokers shares a generation, within which each numbers its messages from 0. A generation ends when
+// either broker is fenced, restarts, or cannot reach the other for 30 seconds. Messages in transit are then dropped,
+// and both discard their state about each other.
+//
+//     request   sender | generation | sequence number of the first message | messages
+//     receipt   generation | next sequence number that the receiver expects
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import ClusterImage
+import DataPath
+import Environment
+import KafkaProtocol
+import MetadataService
+import Peers
+import ReplicaManagement
+
+final class PeerTransport {
+    /// Messages are added to a request until it reaches this size.
+    private static let targetRequestBytes = 1 << 20
+    static let peerTimeout = Duration.seconds(30)
+    /// Direct replies, which are best-effort, are dropped while the outbox has this many messages.
+    private static let maxOutboxCount = 10_000
+
+    private final class Peer {
+        let id: NodeId
+        var generation: Int64 = 0
+        /// Unacknowledged messages. The first has sequence number `sentCount`.
+        var outbox: Deque<PeerMessage> = []
+        var sentCount: Int64 = 0
+        var receivedCount: Int64 = 0
+        /// The peer may not know that the former generation has ended.
+        var mustAnnounceGeneration = false
+        /// A request is in flight or waiting to be retried.
+        var isBusy = false
+        var failingSince: Instant?
+        var isUnfenced = true
+
+        init(_ id: NodeId) { self.id = id }
+    }
+
+    private unowned let engine: AmqpEngine
+    private var peers: [NodeId: Peer] = [:]
+    /// Messages for this broker.
+    private var inbox: [(letter: PeerMessage, sender: NodeId)] = []
+
+    init(_ engine: AmqpEngine) { self.engine = engine }
+
+    private var image: ClusterImage { engine.context.view.image }
+    var hasMessages: Bool { !inbox.isEmpty }
+
+    /// The other unfenced brokers that support AMQP queues, sorted by ID.
+    var otherBrokers: [NodeId] { image.brokers.keys.filter { $0 != engine.nodeId && canSend($0) }.sorted() }
+
+    func canSend(_ id: NodeId) -> Bool {
+        id == engine.nodeId || image.brokers[id].map { !$0.isFenced && $0.supportsQueues } ?? false
+    }
+
+    func supportsQueueRecovery(_ id: NodeId) -> Bool { image.brokers[id]?.supports(.queueRecovery) ?? false }
+
+    /// Whether the last generation ended for lack of contact, although the broker was neither fenced nor restarted.
+    func isOnlyUnreachable(_ id: NodeId) -> Bool {
+        canSend(id) && peers[id]?.generation ?? 0 > firstGeneration(with: id)
+    }
+
+    func hasCapacity(for id: NodeId) -> Bool { peers[id]?.outbox.count ?? 0 < PeerTransport.maxOutboxCount }
+
+    /// Drops the message if the broker is fenced or does not support AMQP queues.
+    func send(_ message: PeerMessage, to id: NodeId) {
+        engine.wake()
+        if id == engine.nodeId { inbox.append((message, id)) } else if canSend(id) { peer(id).outbox.append(message) }
+    }
+
+    func takeMessages() -> [(letter: PeerMessage, sender: NodeId)] { exchange(&inbox, with: []) }
+
+    // MARK: Generations
+
+    /// The first generation of the two processes. Each start of a broker has a higher epoch than all before it.
+    private func firstGeneration(with id: NodeId) -> Int64 {
+        max(engine.node.brokerEpoch, image.brokers[id]?.epoch ?? 0, 0) << 20
+    }
+
+    private func peer(_ id: NodeId) -> Peer {
+        if let known = peers[id] { return known }
+        let created = Peer(id)
+        (created.generation, peers[id]) = (firstGeneration(with: id), created)
+        return created
+    }
+
+    private func begin(_ generation: Int64, with peer: Peer) {
+        assert(generation > peer.generation, "generations only rise")
+        peer.generation = generation
+        peer.outbox = []
+        peer.sentCount = 0
+        peer.receivedCount = 0
+        peer.mustAnnounceGeneration = true
+        peer.failingSince = nil
+        inbox.removeAll { $0.sender == peer.id }
+        engine.forget(peer.id)
+    }
+
+    func updateView() {
+        for (id, peer) in peers.sorted(by: { $0.key < $1.key }) {
+            let first = firstGeneration(with: id)
+            let wasUnfenced = exchange(&peer.isUnfenced, with: canSend(id))
+            if first > peer.generation || (wasUnfenced && !peer.isUnfenced) {
+                begin(max(first, peer.generation + 1), with: peer)
+            }
+        }
+    }
+
+    // MARK: Sending
+
+    func flush() {
+        let due = peers.values.filter {
+            !$0.isBusy && $0.isUnfenced && (!$0.outbox.isEmpty || $0.mustAnnounceGeneration)
+        }
+        for peer in due.sorted(by: { $0.id < $1.id }) { post(to: peer) }
+    }
+
+    private func post(to peer: Peer) {
+        var writer = ByteWriter(capacity: 4096)
+        writer.put(Int64(engine.nodeId.rawValue), peer.generation, peer.sentCount)
+        for message in peer.outbox {
+            guard writer.count < PeerTransport.targetRequestBytes else { break }
+            writer.put(message)
+        }
+        var request = WriteShareGroupStateRequest()
+        request.mail = writer.finishSlice()
+        peer.isBusy = true
+        let generation = peer.generation
+        let start = engine.loop.now
+        engine.context.peers.send(peer.id, request: request, lane: .queues, timeout: .seconds(10)) {
+            [self, engine] response in
+            guard !engine.isClosed else { return }
+            var receipt = PeerMessageReader(response?.receipt ?? .empty)
+            guard let peerGeneration = try? receipt.number(), let count = try? receipt.number() else {
+                return retry(peer, since: start)
+            }
+            peer.isBusy = false
+            peer.failingSince = nil
+            if peerGeneration > peer.generation {
+                begin(peerGeneration, with: peer)
+            } else if peerGeneration == peer.generation, peerGeneration == generation, count >= peer.sentCount {
+                peer.outbox.removeFirst(Int(count - peer.sentCount))
+                peer.sentCount = count
+                peer.mustAnnounceGeneration = false
+            }
+            engine.wake()
+        }
+    }
+
+    private func retry(_ peer: Peer, since start: Instant) {
+        let since = peer.failingSince ?? start
+        peer.failingSince = since
+        if engine.loop.now - since >= PeerTransport.peerTimeout {
+            engine.logger.warning(
+                "connection",
+                message:
+                    "a broker takes no mail about AMQP queues: the messages that its channels hold are delivered again",
+                fields: [("broker", "\(peer.id)")], atMostEvery: .seconds(60))
+            begin(peer.generation + 1, with: peer)
+        }
+        engine.after(min(max(engine.loop.now - since, .milliseconds(10)), .milliseconds(500))) { peer.isBusy = false }
+    }
+
+    // MARK: Receiving
+
+    /// Handles a peer's request and returns the receipt. A fenced sender is ignored, because its failure would go
+    /// undetected.
+    func receive(_ payload: ByteSlice) -> ByteSlice {
+        var reader = PeerMessageReader(payload)
+        var messages: [PeerMessage] = []
+        guard let sender = try? NodeId(Int32(clamping: reader.count())), let generation = try? reader.number(),
+            generation < .max / 2,
+            let first = try? reader.number(), first >= 0, sender != engine.nodeId, canSend(sender)
+        else { return .empty }
+        while !reader.isAtEnd {
+            guard let message = try? reader.peerMessage() else { return .empty }
+            messages.append(message)
+        }
+        let peer = peer(sender)
+        if generation > peer.generation { begin(generation, with: peer) }
+        if generation == peer.generation, first > peer.receivedCount { begin(generation + 1, with: peer) }
+        if generation == peer.generation {
+            let fresh = messages.dropFirst(Int(peer.receivedCount - first))
+            inbox += fresh.map { ($0, sender) }
+            peer.receivedCount += Int64(fresh.count)
+        }
+        engine.wake()
+        var receipt = ByteWriter(capacity: 20)
+        receipt.put(peer.generation, peer.receivedCount)
+        return receipt.finishSlice()
+    }
+}

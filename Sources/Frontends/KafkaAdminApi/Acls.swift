@@ -1,0 +1,58 @@
+// DescribeAcls: lists the ACLs that match a filter. The controller handles CreateAcls and DeleteAcls.
+
+import Acl
+import Basics
+import ClusterImage
+import KafkaApi
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+enum AclsHandler {
+    private typealias Rules = DescribeAclsResponse.DescribeAclsResource
+
+    static func describe(_ request: DescribeAclsRequest, call: Call) {
+        guard call.shard.node.access != nil else {
+            return fail(.securityDisabled, message: ErrorCode.securityDisabled.accessMessage, call: call)
+        }
+        guard let filter = AccessFilter(request) else {
+            return fail(
+                .invalidRequest,
+                message: "The filter has a type, pattern, operation or permission that does not exist.", call: call)
+        }
+        var resources: [Rules] = []
+        for (_, rule) in call.shard.view.image.accessRules.matching(filter) {
+            if let last = resources.last, last.resourceType == rule.type.rawValue, last.resourceName == rule.name,
+                last.patternType == rule.pattern.rawValue
+            {
+                resources[resources.count - 1].acls.append(description(rule))
+            } else {
+                resources.append(
+                    Rules {
+                        $0.resourceType = rule.type.rawValue
+                        $0.resourceName = rule.name
+                        $0.patternType = rule.pattern.rawValue
+                        $0.acls = [description(rule)]
+                    })
+            }
+        }
+        call.respond(DescribeAclsResponse { $0.resources = resources })
+    }
+
+    private static func fail(_ code: ErrorCode, message: String, call: Call) {
+        call.respond(
+            DescribeAclsResponse {
+                $0.errorCode = code
+                $0.errorMessage = message
+            })
+    }
+
+    private static func description(_ rule: AccessRule) -> DescribeAclsResponse.AclDescription {
+        DescribeAclsResponse.AclDescription {
+            $0.principal = "\(rule.principal)"
+            $0.host = rule.host
+            $0.operation = rule.operation.rawValue
+            $0.permissionType = rule.permission.rawValue
+        }
+    }
+}

@@ -1,0 +1,97 @@
+// The dispatch table entries for Kafka's admin APIs.
+
+import ClusterImage
+package import KafkaApi
+import KafkaProtocol
+import MetadataService
+import Monitoring
+import ReplicaManagement
+
+extension ApiTable {
+    /// All APIs of a node.
+    package static let complete = ApiTable(adding: administration)
+
+    private static let administration: [Api] = [
+        Api(DescribeClientQuotasRequest.self) { request, call in
+            call.respond(call.shard.view.image.quotas.describe(request))
+        },
+        Api(DescribeDelegationTokenRequest.self, handler: DelegationTokensHandler.describe),
+        Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, call: $1).start() },
+        Api(DescribeAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer", handler: AclsHandler.describe),
+        Api(DescribeUserScramCredentialsRequest.self, handler: ScramUsersHandler.describe),
+        Api(DescribeConfigsRequest.self, length: .long, handler: DescribeConfigsHandler.handle),
+        Api(AlterReplicaLogDirsRequest.self, handler: AlterReplicaLogDirsHandler.handle),
+        Api(DescribeLogDirsRequest.self, length: .long, handler: DescribeLogDirsHandler.handle),
+        Api(DescribeProducersRequest.self, handler: DescribeProducersHandler.handle),
+        Api(DescribeClusterRequest.self, kind: .metadata, handler: DescribeClusterHandler.handle),
+        Api(ListConfigResourcesRequest.self, handler: ListConfigResourcesHandler.handle),
+        Api(DescribeTopicPartitionsRequest.self, kind: .metadata, handler: DescribeTopicPartitionsHandler.handle),
+        Api(
+            GetTelemetrySubscriptionsRequest.self,
+            remark: "announced, as PushTelemetry, while there are subscriptions",
+            handler: ClientMetricsHandler.subscribe),
+        Api(
+            PushTelemetryRequest.self, length: .any,
+            remark: "a broker keeps the last values of each client, which the console shows",
+            handler: ClientMetricsHandler.push),
+        forController(
+            CreateTopicsRequest.self,
+            remark:
+                "REQUEST_TIMED_OUT where no controller responds within the time that the request names, at most 30 s, as for all that it"
+                + " decides"),
+        Api(DeleteTopicsRequest.self, forwardedAs: DeleteTopicsRequest.self, handler: DeleteTopicsHandler.handle),
+        forController(
+            CreatePartitionsRequest.self,
+            remark: "not for `__consumer_offsets`: groups would lose what they have committed"),
+        forController(AlterConfigsRequest.self, remark: "not for broker loggers, as in Kafka"),
+        forController(
+            IncrementalAlterConfigsRequest.self,
+            remark: "levels of broker loggers, too, until the node ends"),
+        forController(DescribeQuorumRequest.self),
+        forController(UnregisterBrokerRequest.self),
+        forController(UnregisterControllerRequest.self),
+        forController(UpdateFeaturesRequest.self),
+        forController(AddRaftVoterRequest.self),
+        forController(RemoveRaftVoterRequest.self),
+        forController(ElectLeadersRequest.self),
+        forController(
+            AlterPartitionReassignmentsRequest.self,
+            remark: "a broker whose log directories are cordoned keeps the replicas that it has"),
+        forController(ListPartitionReassignmentsRequest.self),
+        forController(CreateAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
+        forController(DeleteAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
+        forController(
+            AlterUserScramCredentialsRequest.self,
+            remark:
+                "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"
+        ),
+        forController(
+            AlterClientQuotasRequest.self,
+            remark: "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"
+        ),
+        forController(CreateDelegationTokenRequest.self),
+        forController(RenewDelegationTokenRequest.self),
+        forController(ExpireDelegationTokenRequest.self),
+    ]
+
+    /// An API that is forwarded to the active controller, except for the parts the broker handles locally.
+    private static func forController<Request: ControllerRequest>(_ type: Request.Type, remark: String = "") -> Api {
+        Api(type, forwardedAs: type, remark: remark) { request, call in
+            if let request = request as? IncrementalAlterConfigsRequest,
+                ConnectionChanges.handle(request, call: call) || LoggerLevels.change(request, call: call)
+                    || AmqpManagement.change(request, call: call) || DelayDiagnostics.cancel(request, call: call)
+            {
+                return
+            }
+            if let request = request as? any DelegationTokenRequest, DelegationTokensHandler.refuse(request, call: call)
+            {
+                return
+            }
+            // On a listener for controllers the active controller decides at once.
+            if call.context.origin.kind == .broker, let request = request as? any AlterRequest {
+                return SubscriptionChanges.handle(request, call: call)
+            }
+            ControllerHandler.handle(request, call: call)
+        }
+    }
+}

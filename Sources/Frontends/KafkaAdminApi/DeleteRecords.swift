@@ -1,0 +1,207 @@
+// DeleteRecords (KIP-107): raises the log start offset of partitions. The leader first syncs the log, so that its
+// recovery point cannot lie below the new start, and writes the log start checkpoint. The response leaves when all live
+// replicas have the new start, as their fetches say, or with REQUEST_TIMED_OUT.
+
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import DataPath
+import Environment
+import KafkaApi
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import ReplicaManagement
+
+/// One DeleteRecords request in flight. Owner: the loop of its connection.
+final class DeleteRecordsOperation {
+    /// A partition whose records are deleted below `offset`. `topic` and `partition` are its position in the response.
+    private struct Deletion: Sendable {
+        var topic: Int
+        var partition: Int
+        var replica: Partition
+        var offset: Offset
+    }
+
+    /// Requested offset that stands for the high watermark.
+    private static let highWatermarkOffset: Int64 = -1
+    private static let unknownLowWatermark: Int64 = -1
+
+    private let request: DeleteRecordsRequest
+    private let call: Call
+    private let deadline: Instant
+    private var response = DeleteRecordsResponse()
+    /// Deletions that not all live replicas have done yet.
+    private var pending: [Deletion] = []
+    private var watches: [(replica: Partition, token: Partition.WatchToken)] = []
+    private var timer: TimerToken?
+    private var isComplete = false
+
+    init(_ request: DeleteRecordsRequest, call: Call) {
+        self.request = request
+        self.call = call
+        deadline = call.loop.now + .milliseconds(Int64(max(0, request.timeoutMs)))
+    }
+
+    func start() {
+        for (topicIndex, topic) in request.topics.enumerated() {
+            let view = call.shard.view.topic(topic.name)
+            response.topics.append(DeleteRecordsResponse.DeleteRecordsTopicResult { $0.name = topic.name })
+            for (partitionIndex, partition) in topic.partitions.enumerated() {
+                var result = DeleteRecordsResponse.DeleteRecordsPartitionResult {
+                    $0.partitionIndex = partition.partitionIndex
+                }
+                do throws(PartitionError) {
+                    let (replica, offset) = try plan(partition, topic: view)
+                    pending.append(
+                        Deletion(topic: topicIndex, partition: partitionIndex, replica: replica, offset: offset))
+                } catch {
+                    result.lowWatermark = DeleteRecordsOperation.unknownLowWatermark
+                    result.errorCode = error.code
+                }
+                response.topics[topicIndex].partitions.append(result)
+            }
+        }
+        guard !pending.isEmpty else { return call.respond(response) }
+        deleteLocally()
+    }
+
+    /// Returns the replica and its new log start offset.
+    private func plan(
+        _ requested: DeleteRecordsRequest.DeleteRecordsPartition, topic: TopicView?
+    ) throws(PartitionError) -> (Partition, Offset) {
+        guard let topic, topic.image.partitions[requested.partitionIndex] != nil else {
+            throw .unknownPartition
+        }
+        guard !TopicName.isInternal(topic.name) else { throw .internalTopic }
+        let replica = try call.shard.context.replica(requested.partitionIndex, of: topic)
+        guard replica.leader != nil else { throw .notLeader }
+        // A compacted topic promises the last value of every key, so its records may not be deleted by offset.
+        guard !topic.configuration.isCompacted || topic.configuration.hasDeletePolicy else {
+            throw .compactedTopic
+        }
+        let end = replica.highWatermark
+        let offset = requested.offset == DeleteRecordsOperation.highWatermarkOffset ? end : Offset(requested.offset)
+        guard offset >= .zero, offset <= end else { throw .offsetOutOfRange }
+        return (replica, offset)
+    }
+
+    // MARK: This replica
+
+    private func deleteLocally() {
+        let replicas = call.shard.replicas
+        let deletions = pending
+        call.runOnPool({ () -> [Bool] in
+            let areDeleted = deletions.map { deletion in
+                DeleteRecordsOperation.logFailure(replicas, message: "cannot sync the log to delete its records") {
+                    () throws(StorageError) in
+                    try deletion.replica.log.sync()
+                    deletion.replica.log.advanceStart(to: deletion.offset)
+                }
+            }
+            let isCheckpointed = DeleteRecordsOperation.logFailure(
+                replicas, message: "cannot write the checkpoints of a log directory"
+            ) {
+                () throws(StorageError) in
+                try replicas.local.writeCheckpoints()
+            }
+            return areDeleted.map { $0 && isCheckpointed }
+        }) { areDone in
+            for (deletion, isDone) in zip(self.pending, areDone) where !isDone {
+                self.finishPartition(deletion, code: .kafkaStorageError)
+            }
+            self.pending = zip(self.pending, areDone).filter(\.1).map(\.0)
+            for id in Set(self.pending.map(\.replica.topicId)).sorted() { self.call.shard.context.onQueueChange(id) }
+            self.respondOrPark()
+        }
+    }
+
+    private static func logFailure(
+        _ replicas: ReplicaService, message: String, body: () throws(StorageError) -> Void
+    ) -> Bool {
+        do throws(StorageError) {
+            try body()
+            return true
+        } catch {
+            replicas.node.logger.error("log", message: message, fields: [("reason", "\(error)")])
+            return false
+        }
+    }
+
+    private func finishPartition(
+        _ deletion: Deletion, code: ErrorCode, lowWatermark: Int64 = DeleteRecordsOperation.unknownLowWatermark
+    ) {
+        response.topics[deletion.topic].partitions[deletion.partition].errorCode = code
+        response.topics[deletion.topic].partitions[deletion.partition].lowWatermark = lowWatermark
+    }
+
+    // MARK: All replicas
+
+    /// Responds if all live replicas have deleted the records or if the time is up; else parks the request.
+    private func respondOrPark(isLast: Bool = false) {
+        guard !isComplete else { return }
+        stopWatching()
+        watch()
+        let view = call.shard.view
+        pending.removeAll { deletion in
+            guard let low = deletion.replica.lowWatermark(isLive: { view.image.isUnfenced($0) }) else {
+                finishPartition(deletion, code: view.errorCode(ofFormerLeader: deletion.replica))
+                return true
+            }
+            let isReached = low >= deletion.offset
+            finishPartition(deletion, code: isReached ? .none : .requestTimedOut, lowWatermark: low.rawValue)
+            return isReached
+        }
+        guard !pending.isEmpty, !isLast, call.loop.now < deadline else { return finish() }
+        park()
+    }
+
+    /// Registers for all changes before the low watermarks are read, so that none is missed.
+    private func watch() {
+        let operation = Confined(self, to: call.loop)
+        let loop = call.loop
+        watches = pending.map { deletion in
+            (deletion.replica, deletion.replica.watchLowWatermark { loop.post { operation.value.respondOrPark() } })
+        }
+    }
+
+    private func park() {
+        call.park { reason in
+            if reason == .disconnected { self.stop() } else { self.respondOrPark(isLast: true) }
+        }
+        guard timer == nil else { return }
+        timer = call.loop.schedule(at: deadline) {
+            self.timer = nil
+            self.respondOrPark(isLast: true)
+        }
+    }
+
+    private func finish() {
+        stop()
+        call.respond(response)
+    }
+
+    private func stopWatching() {
+        for watch in watches { watch.replica.unwatch(watch.token) }
+        watches = []
+    }
+
+    private func stop() {
+        isComplete = true
+        stopWatching()
+        if let timer { call.loop.cancel(timer) }
+        timer = nil
+    }
+}
+
+extension ClusterView {
+    /// Returns the error for a partition that this node led when the request began.
+    fileprivate func errorCode(ofFormerLeader replica: Partition) -> ErrorCode {
+        guard byId[replica.topicId]?.image.partitions[replica.id.partition] != nil else {
+            return .unknownTopicOrPartition
+        }
+        return replica.directory.isOffline ? .kafkaStorageError : .notLeaderOrFollower
+    }
+}

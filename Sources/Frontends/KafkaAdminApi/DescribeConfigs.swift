@@ -1,0 +1,92 @@
+// DescribeConfigs: all keys of a topic, a broker, a group or a client metrics subscription, with their values and
+// sources (`ConfigurationDescription`).
+
+import Authorization
+import Basics
+import ClusterImage
+import Configuration
+import KafkaApi
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+enum DescribeConfigsHandler {
+    static func handle(_ request: DescribeConfigsRequest, call: Call) {
+        // A repeated resource is described once. Else a small request could ask for a response without limit.
+        var (wanted, seen): (DescribeConfigsRequest, [Int8: Set<String>]) = (request, [:])
+        wanted.resources.removeAll { !seen[$0.resourceType, default: []].insert($0.resourceName).inserted }
+        let unique = wanted
+        DiagnosticQueries.collect(unique, call: call) { answer(unique, explanations: $0, call: call) }
+    }
+
+    private static func answer(_ request: DescribeConfigsRequest, explanations: DiagnosticQueries, call: Call) {
+        let description = ConfigurationDescription(
+            image: call.shard.view.image, node: call.shard.node.configuration,
+            includesSynonyms: request.includeSynonyms,
+            includesDocumentation: request.includeDocumentation)
+        call.respond(
+            DescribeConfigsResponse {
+                $0.results = request.resources.map { resource in
+                    explanations[resource.resourceType, resource.resourceName]
+                        ?? describe(resource, description: description, call: call)
+                }
+            })
+    }
+
+    private static func describe(
+        _ resource: DescribeConfigsRequest.DescribeConfigsResource, description: ConfigurationDescription,
+        call: Call
+    ) -> DescribeConfigsResponse.DescribeConfigsResult {
+        let type = resource.resourceType
+        let name = resource.resourceName
+        guard let kind = ConfigurationResource.Kind(rawValue: type) else {
+            return .init(type, name: name, code: .invalidRequest, message: "Unsupported resource type: \(type)")
+        }
+        if let (code, message) = resourceError(kind, name: name, call: call) {
+            return .init(type, name: name, code: code, message: message)
+        }
+        var entries =
+            kind == .brokerLogger ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, name: name)
+        if let keys = resource.configurationKeys, !keys.isEmpty {
+            let wanted = Set(keys)
+            entries.removeAll { !wanted.contains($0.name) }
+        } else if kind == .topic {
+            // Tools create topics from the settings of others, and must not copy their identity in the bucket.
+            entries.removeAll { TieringConfiguration.isInternalState($0.name) }
+        }
+        return .init {
+            $0.resourceType = type
+            $0.resourceName = name
+            $0.configs = entries
+        }
+    }
+
+    private static func resourceError(
+        _ kind: ConfigurationResource.Kind, name: String, call: Call
+    ) -> (ErrorCode, String)? {
+        let id = call.shard.node.nodeId
+        switch kind {
+        case .topic:
+            if TopicName.validationError(for: name) != nil { return (.invalidTopicException, "Topic name is invalid") }
+            return call.shard.view.topic(name) == nil ? (.unknownTopicOrPartition, "") : nil
+        case .broker where name.isEmpty: return nil
+        case .broker:
+            guard let number = Int32(name) else {
+                return (.invalidRequest, "Broker id must be an integer, but it is: \(name)")
+            }
+            guard number != id.rawValue else { return nil }
+            return (.invalidRequest, "Unexpected broker id, expected \(id) or empty string, but received \(name)")
+        case .brokerLogger:
+            if name.isEmpty { return (.invalidRequest, "Broker id must not be empty") }
+            guard let number = Int32(name) else {
+                return (.invalidRequest, "Broker id must be an integer, but it is: \(name)")
+            }
+            guard number != id.rawValue else { return nil }
+            return (.invalidRequest, "Unexpected broker id, expected \(id) but received \(name)")
+        case .group where name.isEmpty: return (.invalidRequest, "Group name must not be empty")
+        case .clientMetrics where name.isEmpty:
+            return (.invalidRequest, "Client metrics subscription name must not be empty")
+        case .group, .clientMetrics: return nil
+        }
+    }
+}

@@ -1,0 +1,40 @@
+// Reports recent cluster events, newest first. Each `event.<number>` entry holds the time in epoch milliseconds, kind,
+// detail, subject count, the first of the subjects, and a setting's new value.
+
+import Authorization
+import Basics
+import Environment
+import KafkaApi
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+enum ClusterEventDiagnostics {
+    private static let maxCount = 300
+    private static let maxSubjects = 10
+
+    static func explain(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
+        func answer(_ events: [ClusterEvent]) {
+            let entries = events.prefix(maxCount).enumerated().map { number, event in
+                let subjects = event.subjects.prefix(maxSubjects).joined(separator: ", ")
+                let parts = [
+                    "\(event.time.milliseconds)", event.kind, event.detail, "\(event.subjects.count)", subjects,
+                    event.value,
+                ]
+                return (name: "event.\(number)", value: DiagnosticQueries.joined(parts))
+            }
+            completion(
+                names.map { DiagnosticQueries.result(DescribeConfigsRequest.eventsType, name: $0, entries: entries) })
+        }
+        guard let metadata = call.shard.node.metadata else { return answer([]) }
+        let image = call.shard.view.image
+        let reading = Confined(
+            { (reader: ClusterEventReader) in
+                call.runOnPool({ reader.newest(maxCount, image: image) }, completion: answer)
+            }, to: call.loop)
+        metadata.confinement.post {
+            let reader = metadata.value.events
+            reading.confinement.post { reading.value(reader) }
+        }
+    }
+}

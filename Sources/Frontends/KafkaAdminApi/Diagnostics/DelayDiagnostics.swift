@@ -1,0 +1,100 @@
+// Lists delayed records in the delay logs that this broker leads. The resource name is a topic, or empty for all
+// topics' counts. The request key `count=` limits the records; `key=` or `id=` filters them. Response entries:
+//
+// - `logs`: the number of delay logs this broker reports on, and the cluster's total
+// - `topic.<name>`: the number of delayed records; an empty name means AMQP exchanges
+// - `record.<id>`: due time in epoch milliseconds, partition, and key and value prefixes, each preceded by `=` unless
+//   null
+//
+// IncrementalAlterConfigs cancels records by deleting the entry `all`, or `key` or `id` with a value. Its response
+// message holds the two `logs` numbers, the canceled count and, optionally, why other records were not canceled.
+
+import Authorization
+import Basics
+import Bytes
+import DelayedDelivery
+import KafkaApi
+import KafkaProtocol
+import ReplicaManagement
+
+enum DelayDiagnostics {
+    private static let type = DescribeConfigsRequest.delayedType
+
+    static func explain(
+        _ resources: [DiagnosticQueries.Resource], call: Call,
+        completion: @escaping ([DiagnosticQueries.Result]) -> Void
+    ) {
+        // Serve only the first resource, since a request may name many.
+        guard let name = resources.first?.resourceName else { return completion([]) }
+        let terms = (resources[0].configurationKeys ?? []).map {
+            $0.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+        }
+        let count = terms.first { $0[0] == "count" }?.last.flatMap { Int($0) } ?? 0
+        let chosen =
+            terms.first { $0.count == 2 && $0[0] != "count" }.map { filter(String($0[0]), value: String($0[1])) }
+            ?? .all
+        let topic = call.shard.view.topic(name)
+        guard let chosen, name.isEmpty || topic != nil else {
+            var result = DiagnosticQueries.result(type, name: name, entries: [])
+            result.errorCode = chosen == nil ? .invalidRequest : .unknownTopicOrPartition
+            return completion([result])
+        }
+        call.markWaiting()
+        call.shard.delays.list(topic?.id, filter: chosen, count: count) { report in
+            let counts = report.counts.map {
+                (name: "topic.\(call.shard.view.topic($0.key)?.name ?? "")", value: "\($0.value)")
+            }
+            let rows = report.rows.map { row in
+                let parts = [row.key, row.value].map { $0.map { "=" + $0.string } ?? "" }
+                return (
+                    name: "record.\(row.id)",
+                    value: DiagnosticQueries.joined(["\(row.due)", "\(row.partition)"] + parts)
+                )
+            }
+            let entries =
+                [(name: "logs", value: "\(report.logCount)\t\(report.logTotal)")] + counts.sorted { $0.name < $1.name }
+                + rows
+            completion([DiagnosticQueries.result(type, name: name, entries: entries)])
+        }
+    }
+
+    private static func filter(_ name: String, value: String?) -> DelayFilter? {
+        switch name {
+        case "all": .all
+        case "key": value.map { .key(ByteSlice($0.utf8)) }
+        case "id": value.flatMap { DelayId($0) }.map { .record($0) }
+        default: nil
+        }
+    }
+
+    /// Handles a request that is about delayed records; returns false for others.
+    static func cancel(_ request: IncrementalAlterConfigsRequest, call: Call) -> Bool {
+        guard call.context.origin.kind == .broker, let resource = request.resources.first, resource.resourceType == type
+        else {
+            return false
+        }
+        func answer(_ code: ErrorCode, _ message: String? = nil) {
+            call.respond(IncrementalAlterConfigsResponse(resource, code: code, message: message))
+        }
+        let chosen =
+            resource.configs.count == 1 ? filter(resource.configs[0].name, value: resource.configs[0].value) : nil
+        if !(call.access?.mayCancelDelayedRecords(of: resource.resourceName) ?? true) {
+            answer(.topicAuthorizationFailed)
+        } else if let chosen, request.resources.count == 1, !request.validateOnly {
+            guard let topic = call.shard.view.topic(resource.resourceName) else {
+                answer(.unknownTopicOrPartition)
+                return true
+            }
+            call.markWaiting()
+            call.shard.delays.cancel(topic.id, filter: chosen) { report in
+                answer(
+                    .none, "\(report.logCount)\t\(report.logTotal)\t\(report.cancelledCount)\t\(report.problem ?? "")")
+            }
+        } else {
+            answer(
+                .invalidRequest,
+                "Delayed records are cancelled by one entry: all, a key, or an id such as 2026-11-21/3/1042.")
+        }
+        return true
+    }
+}

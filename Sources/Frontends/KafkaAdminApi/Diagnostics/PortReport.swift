@@ -1,0 +1,96 @@
+// Describes who can use each open port of a node. The startup log prints the reports, and `martlet doctor` reads them
+// through
+// DescribeConfigs: one entry per port, named by its address, with the fields of `PortReport` separated by tabs.
+
+import Amqp
+import Basics
+import Configuration
+import Environment
+import KafkaApi
+import KafkaProtocol
+package import Listeners
+import MetadataService
+package import ReplicaManagement
+
+package struct PortReport: Sendable {
+    package struct Problem: Sendable {
+        /// A stable name for programs.
+        package var kind: String
+        package var text: String
+        package var remedy: String
+        /// Whether the operator never chose this state. The log then reports an error instead of a warning.
+        package var needsDecision = false
+    }
+
+    package let port: OpenPort
+    package let isEncrypted: Bool
+    /// Who can use the port once they can reach it.
+    package let access: String
+    /// Set if the port undermines the node's security.
+    package private(set) var problem: Problem?
+
+    package init(_ port: OpenPort, of replicas: ReplicaService) {
+        let node = replicas.node.configuration
+        let name = port.listener.name
+        let consoleListener = node.servesConsole(at: port.listener) ? node.consoleListener : nil
+        let isConsoleAnonymous = consoleListener.map { !node.saslListeners.contains($0.name) } ?? false
+        self.port = port
+        switch port.service {
+        case .kafka, .controller:
+            isEncrypted = node.encryptedListeners.contains(name)
+            access = PortReport.kafkaAccess(name, node: node)
+        case .admin:
+            isEncrypted = false
+            let console = consoleListener == nil ? "off" : isConsoleAnonymous ? "anyone" : "SASL users"
+            access = "metrics and health: anyone; console: \(console)"
+            if isConsoleAnonymous, !port.listener.isLocal {
+                problem = Problem(
+                    kind: "open-console", text: "other machines can use the console without a login",
+                    remedy: "on each broker, set martlet.console=local, or add a SASL listener for the console's users")
+            }
+        case .amqp, .management:
+            isEncrypted = port.service == .amqp && node.encryptedListeners.contains(name)
+            let guest = AmqpServer.guestStatus(of: replicas)
+            let isRemote = node.bool("martlet.amqp.guest.remote") && !port.listener.isLocal
+            let users =
+                isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"
+            let guestNote = !guest.canLogIn ? "" : isRemote ? ", including guest" : ", including guest on this machine"
+            let consoleNote =
+                port.service == .management && isConsoleAnonymous ? "; administrators also get the Kafka console" : ""
+            access = users + guestNote + consoleNote
+            if guest.access == .legacy {
+                problem = Problem(
+                    kind: "legacy-guest", text: GuestAccess.legacyProblem, remedy: GuestAccess.legacyRemedy,
+                    needsDecision: true)
+            } else if isRemote, guest.hasDefaultPassword {
+                problem = Problem(
+                    kind: "remote-guest", text: "other machines can log in to AMQP as guest with the password guest",
+                    remedy: "on each broker, set martlet.amqp.default.password, or martlet.amqp.guest.remote=false")
+            }
+        }
+    }
+
+    private static func kafkaAccess(_ listener: String, node: NodeConfiguration) -> String {
+        let clients =
+            if node.saslListeners.contains(listener) {
+                "SASL users (\(node.mechanisms(of: listener).joined(separator: ", ")))"
+            } else if node.requiresAuthentication(listener) {
+                "clients with a trusted certificate"
+            } else {
+                "anyone"
+            }
+        return clients + (node.hasAuthorizer ? ", limited by ACLs" : ", with all permissions")
+    }
+
+    @Sendable static func explain(
+        _ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void
+    ) {
+        let entries = call.shard.server.listeners.openPorts.map { port -> (name: String, value: String) in
+            let report = PortReport(port, of: call.shard.replicas)
+            var fields = [port.service.rawValue, "\(port.listener.isLocal)", "\(report.isEncrypted)", report.access]
+            if let problem = report.problem { fields += [problem.kind, problem.text, problem.remedy] }
+            return ("\(port.address)", DiagnosticQueries.joined(fields))
+        }
+        completion(names.map { DiagnosticQueries.result(DescribeConfigsRequest.portsType, name: $0, entries: entries) })
+    }
+}

@@ -1,0 +1,48 @@
+// The APIs and versions that this broker serves. `Docs/protocol-support.md` is this text.
+
+import KafkaApi
+import KafkaProtocol
+
+package enum ProtocolSupport {
+    /// Versions of the APIs on listeners for clients, by API key.
+    package static var served: [Int16: ClosedRange<Int16>] {
+        Dictionary(ApiTable.complete.served(on: .broker).map { ($0.key.rawValue, $0.versions) }) { first, _ in first }
+    }
+
+    /// A page in Markdown with every API that the protocol has for brokers, made from `ApiTable`.
+    package static var markdown: String {
+        var page = """
+            # Protocol support
+
+            Made from the dispatch table by `martlet protocol`; do not edit. Versions are those of Kafka 4.4 that are
+            served; ApiVersions announces the same. All other requests close the connection, as Kafka does for what it
+            does not know.
+
+            | key | api | versions | notes |
+            | ---: | --- | --- | --- |
+
+            """
+        for key in ApiKey.allCases.sorted(by: { $0.rawValue < $1.rawValue }) {
+            guard let api = ApiTable.complete[key] else {
+                page += "| \(key.rawValue) | \(key) | – | \(absence(of: key)) |\n"
+                continue
+            }
+            page += "| \(key.rawValue) | \(key) | \(spelled(api.versions)) | \(remark(on: api)) |\n"
+        }
+        return page
+    }
+
+    private static func spelled(_ versions: ClosedRange<Int16>) -> String {
+        versions.lowerBound == versions.upperBound
+            ? "\(versions.lowerBound)" : "\(versions.lowerBound)–\(versions.upperBound)"
+    }
+
+    private static func remark(on api: Api) -> String {
+        api.key.listeners.contains(.broker) ? api.remark : "between nodes, on the listener of controllers"
+    }
+
+    /// Why an API is not served.
+    private static func absence(of key: ApiKey) -> String {
+        key.listeners.contains(.broker) ? "not built yet" : "between nodes; not built yet"
+    }
+}

@@ -1,0 +1,141 @@
+// The API table entries for records, groups, transactions and inter-node requests. The `Administration` module adds the
+// admin APIs.
+
+import Bytes
+import CoordinatorRuntime
+import DelayedDelivery
+import KafkaProtocol
+import Monitoring
+import ShareGroups
+
+extension ApiTable {
+    static let serving: [Api] = [
+        // Producers pipeline their requests.
+        Api(
+            ProduceRequest.self, kind: .produce, concurrentWith: .sameApi, length: .any, minAdvertisedVersion: 0,
+            remark: "announced from 0 on, as Kafka does for old clients",
+            fastPath: ProduceHandler.handleSingle, handler: ProduceHandler.handle),
+        Api(
+            FetchRequest.self, kind: .fetch, concurrentWith: .sameApi, length: .long,
+            fastPath: FetchHandler.handleSingle
+        ) {
+            request, call in
+            if call.context.origin.isForControllers {
+                QuorumHandler.handle(request, call: call)
+            } else {
+                FetchHandler.handle(request, call: call)
+            }
+        },
+        Api(VoteRequest.self, kind: .node, handler: QuorumHandler.handle),
+        Api(BeginQuorumEpochRequest.self, kind: .node, handler: QuorumHandler.handle),
+        Api(EndQuorumEpochRequest.self, kind: .node, handler: QuorumHandler.handle),
+        Api(FetchSnapshotRequest.self, kind: .node, handler: QuorumHandler.handle),
+        Api(UpdateRaftVoterRequest.self, kind: .node, concurrentWith: .nothing, handler: ControllerHandler.handle),
+        Api(EnvelopeRequest.self, kind: .node, length: .any, handler: ControllerHandler.handle),
+        Api(BrokerRegistrationRequest.self, kind: .node, handler: ControllerHandler.handle),
+        Api(BrokerHeartbeatRequest.self, kind: .node, handler: ControllerHandler.handleHeartbeat),
+        Api(ControllerRegistrationRequest.self, kind: .node, handler: ControllerHandler.handle),
+        Api(AllocateProducerIdsRequest.self, kind: .node, handler: ControllerHandler.handle),
+        Api(AssignReplicasToDirsRequest.self, kind: .node, handler: ControllerHandler.handle),
+        Api(ListOffsetsRequest.self, kind: .metadata, length: .long, handler: ListOffsetsHandler.handle),
+        Api(
+            MetadataRequest.self, kind: .metadata, length: .long,
+            remark: "always names the broker that responds: librdkafka forgets the brokers that are not named",
+            handler: MetadataHandler.handle),
+        Api(
+            OffsetCommitRequest.self, kind: .commit, concurrentWith: .membership, length: .long,
+            handler: OffsetCommitHandler.handle),
+        Api(
+            OffsetFetchRequest.self, kind: .commit, length: .long,
+            remark:
+                "a former coordinator responds NOT_COORDINATOR, since version 9 with UNSTABLE_OFFSET_COMMIT for each partition:"
+                + " librdkafka asks again only then",
+            handler: OffsetFetchHandler.handle),
+        Api(FindCoordinatorRequest.self, kind: .metadata, handler: FindCoordinatorHandler.handle),
+        Api(
+            JoinGroupRequest.self, kind: .group, length: .any,
+            remark: "at most 100 protocols, since the coordinator compares those of all members",
+            handler: JoinGroupHandler.handle),
+        Api(HeartbeatRequest.self, kind: .group, concurrentWith: .membership, handler: HeartbeatHandler.handle),
+        Api(LeaveGroupRequest.self, kind: .group, handler: LeaveGroupHandler.handle),
+        Api(SyncGroupRequest.self, kind: .group, length: .any, handler: SyncGroupHandler.handle),
+        Api(DescribeGroupsRequest.self, handler: DescribeGroupsHandler.handle),
+        Api(ListGroupsRequest.self, handler: ListGroupsHandler.handle),
+        Api(OffsetDeleteRequest.self, kind: .commit, handler: OffsetDeleteHandler.handle),
+        Api(ApiVersionsRequest.self, kind: .metadata, handler: ApiVersionsHandler.handle),
+        Api(SaslHandshakeRequest.self, handler: ReauthenticationHandler.handshake),
+        Api(SaslAuthenticateRequest.self, handler: ReauthenticationHandler.authenticate),
+        Api(
+            InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion,
+            remark:
+                "no two-phase commits (KIP-939); a producer with an older epoch is refused, where Kafka aborts the transaction of its"
+                + " successor: a replaced producer must not harm that one",
+            handler: InitProducerIdHandler.handle),
+        Api(
+            AddPartitionsToTxnRequest.self, concurrentWith: .anything,
+            remark: "new partitions wait up to 100 ms for the end of the last transaction",
+            handler: AddPartitionsHandler.handle),
+        Api(AddOffsetsToTxnRequest.self, handler: AddOffsetsHandler.handle),
+        Api(
+            EndTxnRequest.self,
+            remark:
+                "a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); earlier releases of Kafka"
+                + " respond INVALID_TXN_STATE",
+            handler: EndTransactionHandler.handle),
+        Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, handler: TransactionalOffsetsHandler.handle),
+        Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
+            call.markWaiting()
+            call.shard.transactions.markerWriter.write(request) { call.respond($0) }
+        },
+        Api(ListTransactionsRequest.self, handler: ListTransactionsHandler.handle),
+        Api(DescribeTransactionsRequest.self, handler: DescribeTransactionsHandler.handle),
+        Api(
+            OffsetForLeaderEpochRequest.self, kind: .metadata, length: .long,
+            handler: OffsetForLeaderEpochHandler.handle),
+        Api(
+            ConsumerGroupHeartbeatRequest.self, kind: .group, concurrentWith: .membership,
+            handler: ConsumerGroupHeartbeatHandler.handle),
+        Api(ConsumerGroupDescribeRequest.self, handler: ConsumerGroupDescribeHandler.handle),
+        Api(
+            StreamsGroupHeartbeatRequest.self, kind: .group, concurrentWith: .membership,
+            remark: "a member that reports other tasks than it should have gets them again; Kafka sends them only once",
+            handler: StreamsGroupHeartbeatHandler.handle),
+        Api(StreamsGroupDescribeRequest.self, handler: StreamsGroupDescribeHandler.handle),
+        Api(
+            StreamsGroupTopologyDescriptionUpdateRequest.self, kind: .group,
+            remark: "UNSUPPORTED_VERSION, as in Kafka without a plug-in that keeps descriptions",
+            handler: TopologyDescriptionHandler.handle),
+        Api(AlterPartitionRequest.self, kind: .node, handler: ControllerHandler.handle),
+        Api(DeleteGroupsRequest.self, handler: DeleteGroupsHandler.handle),
+        Api(ShareFetchRequest.self, kind: .fetch, length: .long, handler: ShareFetchHandler.handle),
+        Api(ShareAcknowledgeRequest.self, kind: .commit, length: .long, handler: ShareAcknowledgeHandler.handle),
+        Api(ShareGroupHeartbeatRequest.self, kind: .group, handler: ShareGroupHeartbeatHandler.handle),
+        Api(ShareGroupDescribeRequest.self, handler: ShareGroupDescribeHandler.handle),
+        Api(DescribeShareGroupOffsetsRequest.self, handler: DescribeShareOffsetsHandler.handle),
+        Api(AlterShareGroupOffsetsRequest.self, handler: AlterShareOffsetsHandler.handle),
+        Api(DeleteShareGroupOffsetsRequest.self, handler: DeleteShareOffsetsHandler.handle),
+        Api(InitializeShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),
+        Api(ReadShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),
+        Api(WriteShareGroupStateRequest.self, kind: .node, length: .any) { request, call in
+            guard !request.mail.isEmpty || !request.delays.isEmpty else {
+                return submitToShareCoordinators(request, call: call)
+            }
+            call.markWaiting()
+            if let delayRequest = DelayRequest(request.delays) {
+                return call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply in
+                    call.respond(WriteShareGroupStateResponse { $0.delays = reply.rawValue })
+                }
+            }
+            call.shard.shares.receive(peerMessages: request.mail) { receipt in
+                call.respond(WriteShareGroupStateResponse { $0.receipt = receipt })
+            }
+        },
+        Api(DeleteShareGroupStateRequest.self, kind: .node, handler: submitToShareCoordinators),
+        Api(ReadShareGroupStateSummaryRequest.self, kind: .node, handler: submitToShareCoordinators),
+    ]
+
+    private static func submitToShareCoordinators(_ request: some ShareStateRequest, call: Call) {
+        call.markWaiting()
+        call.shard.shares.coordinators.handle(request) { call.respond($0) }
+    }
+}

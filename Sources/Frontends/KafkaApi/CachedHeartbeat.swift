@@ -1,0 +1,45 @@
+// The response to a heartbeat, which the connection repeats as long as the coordinator's `HeartbeatLease` is valid.
+
+import Basics
+import Bytes
+import Groups
+import KafkaProtocol
+
+/// Owner: the loop of one connection.
+final class CachedHeartbeat {
+    /// Larger requests are not cached, because this memory is not charged to any budget.
+    static let maxRequestBytes = 1024
+    /// Position of the correlation ID, both in a request without its length and in a response with its length.
+    private static let idPosition = 4
+
+    let key: ApiKey
+    /// The request, followed by the response. They share one allocation, because CPU cache misses dominate the cost of
+    /// an infrequent request.
+    private let requestAndResponse: ByteSlice
+    private let requestByteCount: Int
+    private let response: [Outgoing]
+    private let lease: HeartbeatLease
+
+    /// `response` is the coordinator's response to `request`, and may be repeated under `lease`.
+    init(_ response: [Outgoing], to request: ByteSlice, key: ApiKey, lease: HeartbeatLease) {
+        self.key = key
+        // Copy, because the request is in a buffer that many connections share.
+        var bytes = request.array
+        for case .bytes(let slice) in response { bytes += slice.array }
+        requestAndResponse = ByteSlice(bytes)
+        requestByteCount = request.count
+        self.response = [.bytes(requestAndResponse.dropFirst(requestByteCount))]
+        self.lease = lease
+    }
+
+    /// Returns the response if `frame` differs from the cached request only in its correlation ID and the lease is
+    /// still valid; otherwise nil. The previous response must have been sent, because this call overwrites it.
+    func response(to frame: ByteSlice, at now: Instant) -> [Outgoing]? {
+        guard frame.count == requestByteCount else { return nil }
+        let id = frame.load(Int32.self, at: CachedHeartbeat.idPosition)
+        requestAndResponse.patch(id, at: CachedHeartbeat.idPosition)
+        guard frame == requestAndResponse.prefix(requestByteCount), lease.renew(at: now) else { return nil }
+        requestAndResponse.patch(id, at: requestByteCount + CachedHeartbeat.idPosition)
+        return response
+    }
+}

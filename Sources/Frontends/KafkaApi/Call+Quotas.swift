@@ -1,0 +1,68 @@
+// Charges requests to client quotas. The response is sent immediately with the throttle time, and the connection is
+// muted for that long (KIP-219), because not every client backs off by itself.
+//
+// Inter-node requests are exempt, because muting a connection between brokers would delay other clients.
+
+import Basics
+import ClusterImage
+import Environment
+import KafkaProtocol
+import MetadataService
+import Monitoring
+import Quotas
+
+extension Call {
+    private var client: QuotaClient {
+        QuotaClient(user: context.origin.principal.name, clientId: context.clientId ?? "")
+    }
+
+    /// Whether this request's processing time is charged to the request quota.
+    var isTimed: Bool { shard.activeQuotas.request && kind != .node && kind != .replication && !addsPartitionsForNode }
+
+    private var addsPartitionsForNode: Bool {
+        context.apiKey == .addPartitionsToTxn && version >= AddPartitionsHandler.firstInterBrokerVersion
+    }
+
+    /// Charges a produce request and returns the throttle time.
+    func recordProduce() -> Duration {
+        guard shard.activeQuotas.produce else { return .zero }
+        return shard.server.quotas.produce.record(Double(frameByteCount), of: client, at: loop.now)
+    }
+
+    /// Charges `count` fetched bytes. If `isRefused` is true, the records must be withheld for now.
+    func recordFetch(_ count: Int) -> (delay: Duration, isRefused: Bool) {
+        guard shard.activeQuotas.fetch else { return (.zero, false) }
+        return shard.server.quotas.fetch.recordOrRefuse(Double(count), of: client, at: loop.now)
+    }
+
+    /// Charges `count` fetched bytes that cannot be withheld, and returns the throttle time.
+    package func recordDelivery(_ count: Int) -> Duration {
+        guard shard.activeQuotas.fetch else { return .zero }
+        return shard.server.quotas.fetch.record(Double(count), of: client, at: loop.now)
+    }
+
+    /// Returns how many bytes of records a consumer can get at once without a delay.
+    var maxFetchBytes: Int {
+        guard shard.activeQuotas.fetch, let burst = shard.server.quotas.fetch.burst(of: client) else { return .max }
+        return burst < Double(Int32.max) ? Int(burst) : .max
+    }
+
+    /// Charges the request's processing time and returns the throttle time.
+    func recordTime(_ time: Duration) -> Duration {
+        // The quota is a percentage of one thread's time.
+        let delay = shard.server.quotas.request.record(time / .seconds(1) * 100, of: client, at: loop.now)
+        return min(delay, shard.server.maxRequestDelay)
+    }
+
+    /// Logs and counts that the client is throttled.
+    func recordThrottling(_ delay: Duration) {
+        shard.counters.throttled(context.apiKey, for: delay)
+        let client = client
+        shard.logger.info(
+            "quota", message: "throttled a client",
+            fields: [
+                ("user", client.user), ("client", client.clientId), ("request", "\(context.apiKey)"),
+                ("milliseconds", "\(delay.wholeMilliseconds)"),
+            ], atMostEvery: .seconds(60))
+    }
+}

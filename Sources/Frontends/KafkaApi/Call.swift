@@ -1,0 +1,337 @@
+// An in-flight Kafka request: its sender, its header, and the path by which its response returns to the connection.
+// Extended in `Call+Access`, `Call+Quotas` and `Call+Groups`.
+
+package import Authorization
+package import Basics
+import Bytes
+import ClusterImage
+package import DataPath
+package import Environment
+import Groups
+package import KafkaProtocol
+import Listeners
+import MetadataService
+import Monitoring
+import ReplicaManagement
+import Security
+
+/// The header of a request, and where the request came from.
+package struct RequestContext {
+    var apiKey: ApiKey
+    package var version: Int16
+    var correlationId: Int32
+    var clientId: String?
+    package var origin: Origin
+
+    var listener: String { origin.listener }
+}
+
+/// The listener, principal and addresses that all requests on a connection share.
+package final class Origin: Sendable {
+    /// Name of the listener that accepted the connection.
+    package let listener: String
+    /// Whether the listener is for clients or for controllers.
+    package let kind: ListenerKinds
+    package let isForControllers: Bool
+    package let principal: Principal
+    /// Whether the client authenticated with a delegation token.
+    package let hasDelegationToken: Bool
+    package let remoteAddress: SocketAddress
+    let localAddress: SocketAddress
+    /// Address of the client as descriptions of groups show it.
+    let groupHost: String
+
+    init(_ transport: any Transport, listener: String, kind: ListenerKinds) {
+        self.listener = listener
+        self.kind = kind
+        isForControllers = kind == .controller
+        principal = transport.principal
+        hasDelegationToken = transport.hasDelegationToken
+        remoteAddress = transport.remoteAddress
+        localAddress = transport.localAddress
+        groupHost = "/\(remoteAddress.host)"
+    }
+}
+
+/// A request without a response yet. Owner: the loop of its connection.
+///
+/// `respond`, `completeWithoutResponse` or `fail` completes the call; only the first of these calls has an effect.
+package final class Call: Caller {
+    package let context: RequestContext
+    package let shard: Shard
+    /// Bytes of the request's frame, which count against the limits until the call is complete.
+    let frameByteCount: Int
+    private let session: KafkaSession
+    /// Number of the request on its connection.
+    let slot: UInt64
+    /// The category under which request times are reported in metrics.
+    var kind: RequestKind
+    let concurrency: Api.Concurrency
+    private let arrivedAt: Instant
+    private let startedAt: Instant
+    /// When the request started waiting for replicas, records or other clients (Kafka's "remote time").
+    private var waitingSince: Instant?
+    /// When the handler completed it; nil before.
+    private var completedAt: Instant?
+    /// A `ResponseCompletion` that adds authorization errors to the response of a partly authorized request.
+    var responseCompletion: AnyObject?
+    /// Set if authorization failed for a request that has no response (acks=0), so only a disconnect can signal the
+    /// error.
+    var closesWithoutResponse = false
+    /// The processing time so far, tracked only if the request quota applies.
+    private var workTime: Duration = .zero
+    private var workStart: Instant?
+    /// Set while the call is parked.
+    private var onWake: ((WakeReason) -> Void)?
+
+    init(
+        context: RequestContext, shard: Shard, session: KafkaSession, slot: UInt64, frameByteCount: Int,
+        arrivedAt: Instant,
+        startedAt: Instant
+    ) {
+        self.arrivedAt = arrivedAt
+        self.startedAt = startedAt
+        let traits = shard.server.apis.traits(of: context.apiKey)
+        kind = context.origin.isForControllers ? .node : traits.kind
+        concurrency = traits.concurrency
+        self.context = context
+        self.shard = shard
+        self.session = session
+        self.slot = slot
+        self.frameByteCount = frameByteCount
+    }
+
+    package var version: Int16 { context.version }
+    var postDelay: Duration { session.postDelay }
+    package var isDisconnected: Bool { session.isClosed }
+    /// The connection's SASL layer; nil if the listener does not use SASL.
+    var saslTransport: SaslServerTransport? { session.transport as? SaslServerTransport }
+    package var loop: any EventLoop { shard.loop }
+    /// The client ID and software that the client reported on this connection.
+    package var software: ClientSoftware {
+        get { session.software ?? ClientSoftware(clientId: context.clientId ?? "", name: "", version: "") }
+        set { session.software = newValue }
+    }
+    /// The client's permissions; nil on a node without an authorizer.
+    package var access: ClientAccess? { session.access(for: context) }
+
+    /// Returns the endpoints of leaders that a response names, on the listener that the client uses (KIP-951).
+    func endpoints<Endpoint: CurrentLeaderEndpoint>(of leaders: [Int32]) -> [Endpoint] {
+        Set(leaders).sorted().compactMap { id in
+            guard let leader = shard.view.image.brokers[NodeId(id)], let endpoint = leader.endpoint(context.listener)
+            else {
+                return nil
+            }
+            return Endpoint {
+                $0.nodeId = id
+                $0.host = endpoint.host
+                $0.port = Int32(clamping: endpoint.port)
+                $0.rack = leader.rack
+            }
+        }
+    }
+
+    /// Sends `response` when all earlier requests of the connection have their responses.
+    package func respond(_ response: some ResponseMessage) { respond(response, version: context.version) }
+
+    /// Sends `response` in another version than the request has. Only ApiVersions does so.
+    func respond(_ response: some ResponseMessage, version: Int16) {
+        guard complete() else { return }
+        if response.throttleTimeMs <= 0, !isTimed {
+            return session.complete(self, with: frame(response, version: version))
+        }
+        let delay = max(.milliseconds(Int64(response.throttleTimeMs)), isTimed ? recordTime(stopWork()) : .zero)
+        guard delay > .zero else { return session.complete(self, with: frame(response, version: version)) }
+        var response = response
+        response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
+        session.complete(self, with: frame(response, version: version))
+        mute(for: delay)
+    }
+
+    /// Fast path for a fetch response without errors or throttling. Requires that `isTimed` is false.
+    func respond(_ response: SingleFetchResponse) {
+        guard complete() else { return }
+        session.complete(
+            self,
+            with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
+    }
+
+    /// Fast path for a produce response without errors or throttling. Requires that `isTimed` is false.
+    func respond(_ response: SingleProduceResponse) {
+        guard complete() else { return }
+        session.complete(
+            self,
+            with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
+    }
+
+    /// Sends `response`, then closes the connection once all responses are flushed.
+    func respondAndClose(_ response: some ResponseMessage) {
+        respond(response)
+        session.connection.drain()
+    }
+
+    private func frame(_ response: some ResponseMessage, version: Int16) -> [Outgoing] {
+        let frame = completed(response).frameWithErrors(version: version, correlationId: context.correlationId)
+        for code in frame.errorCodes { shard.counters.count(ErrorCode(rawValue: code), of: context.apiKey) }
+        return frame.pieces
+    }
+
+    /// Sends the response to a heartbeat. The connection repeats it for equal heartbeats as long as `lease` is valid.
+    func respond(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease?) {
+        // Do not cache under a request quota, because every heartbeat must be charged.
+        guard let lease, !isTimed else { return respond(response) }
+        guard complete() else { return }
+        let frame = frame(response, version: context.version)
+        session.cacheHeartbeatResponse(lease, chunks: frame, of: self)
+        session.complete(self, with: frame)
+    }
+
+    private func completed<Response: ResponseMessage>(_ response: Response) -> Response {
+        guard let responseCompletion else { return response }
+        guard let completion = responseCompletion as? ResponseCompletion<Response> else {
+            preconditionFailure("the response to \(context.apiKey) has another type, and would lack what was refused")
+        }
+        var response = response
+        completion.complete(&response)
+        return response
+    }
+
+    /// Completes a request that has no response: a Produce with acks=0.
+    func completeWithoutResponse() {
+        guard !closesWithoutResponse else {
+            return fail("the client may not write to a topic, and has asked for no response")
+        }
+        guard complete() else { return }
+        session.complete(self, with: [])
+    }
+
+    /// Closes the connection, as Kafka does when no response can express the error.
+    package func fail(_ reason: String) {
+        guard complete() else { return }
+        recordTimes()
+        session.connection.close(reason)
+    }
+
+    /// Mutes the connection for `delay`, since not every client obeys the throttle time of a response (KIP-219).
+    func mute(for delay: Duration) {
+        guard delay > .zero else { return }
+        recordThrottling(delay)
+        session.connection.mute(for: delay)
+    }
+
+    /// Number of the connection on this node.
+    package var connectionNumber: UInt64 { session.connection.number }
+
+    /// Registers `action` to run when the connection closes, replacing any with the same name. Returns false if too
+    /// many are registered.
+    package func onConnectionClose(_ name: String, action: @escaping () -> Void) -> Bool {
+        session.addCloseHandler(name, action: action)
+    }
+
+    /// Whether the call still needs a response and the connection can send one.
+    package var canRespond: Bool { completedAt == nil && !session.isClosed }
+
+    /// Ends the call; false if it had ended before.
+    private func complete() -> Bool {
+        guard completedAt == nil else { return false }
+        completedAt = shard.loop.now
+        if onWake != nil { session.unparked(self) }
+        onWake = nil
+        session.connection.memory.release(frameByteCount)
+        return true
+    }
+
+    /// Records the request's latency. Called once, when the response has been sent or can no longer be sent.
+    func recordTimes() {
+        let now = shard.loop.now
+        guard now != arrivedAt, let completedAt else { return shard.counters.times.finishedImmediately(kind, at: now) }
+        let remote = waitingSince.map { completedAt - $0 } ?? .zero
+        shard.counters.times.finished(
+            kind, queue: startedAt - arrivedAt, local: completedAt - startedAt - remote, remote: remote,
+            send: now - completedAt)
+    }
+
+    /// Marks the start of the request's remote time: waiting for replicas, records or other clients.
+    package func markWaiting() { waitingSince = waitingSince ?? shard.loop.now }
+
+    // MARK: Processing time
+
+    /// Starts measuring processing time for the request quota.
+    func startWork() { if isTimed, workStart == nil { workStart = shard.node.environment.clock.now } }
+
+    /// Stops measuring and returns the accumulated processing time.
+    @discardableResult
+    func stopWork() -> Duration {
+        if let workStart { workTime += shard.node.environment.clock.now - workStart }
+        workStart = nil
+        return workTime
+    }
+
+    package func resumeWork(_ work: () -> Void) {
+        startWork()
+        work()
+        stopWork()
+    }
+
+    /// Runs `work` on the thread pool, then `completion` on the loop. The connection begins no later request before
+    /// that.
+    package func runOnPoolInOrder<Result: Sendable>(
+        _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
+    ) {
+        pauseConnection()
+        runOnPool(work) { result in
+            completion(result)
+            self.resumeConnection()
+        }
+    }
+
+    /// Prevents later requests on the connection from starting until a matching `resumeConnection` call.
+    package func pauseConnection() { session.pauseRequests() }
+
+    package func resumeConnection() { session.resumeRequests() }
+
+    /// Runs `work` on the thread pool, then `confinedCompletion` on the loop. Later requests of the connection can
+    /// begin meanwhile.
+    package func runOnPool<Result: Sendable>(
+        _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
+    ) {
+        let loop = loop
+        let clock = isTimed ? shard.node.environment.clock : nil
+        let confinedCompletion = Confined(
+            { (result: Result, time: Duration) in
+                self.workTime += time
+                completion(result)
+            }, to: loop)
+        shard.node.environment.pool.run {
+            let start = clock?.now
+            let result = work()
+            let time = start.flatMap { start in clock.map { $0.now - start } } ?? .zero
+            loop.post { confinedCompletion.value(result, time) }
+        }
+    }
+
+    // MARK: Parking
+
+    /// Parks the request until its handler completes it. `onWake` runs if the connection closes or the node stops
+    /// before that.
+    package func park(_ onWake: @escaping (WakeReason) -> Void) {
+        guard completedAt == nil, self.onWake == nil else { return }
+        markWaiting()
+        self.onWake = onWake
+        session.parked(self)
+    }
+
+    /// Wakes the parked request. A disconnect also completes the call.
+    func endWait(_ reason: WakeReason) {
+        guard let onWake else { return }
+        self.onWake = nil
+        if reason == .disconnected, complete() { recordTimes() }
+        onWake(reason)
+    }
+}
+
+extension Call: SingleAppendCaller {
+    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) {
+        ProduceHandler.respond(to: append, outcome: outcome, call: self)
+    }
+}

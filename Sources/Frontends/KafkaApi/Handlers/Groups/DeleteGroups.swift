@@ -1,0 +1,43 @@
+// DeleteGroups for all group types. For a share group, its state at the share coordinator is deleted first.
+
+import CoordinatorKit
+import CoordinatorRuntime
+import Groups
+import KafkaProtocol
+import ShareGroups
+
+enum DeleteGroupsHandler {
+    private typealias Result = DeleteGroupsResponse.DeletableGroupResult
+
+    static func handle(_ request: DeleteGroupsRequest, call: Call) {
+        var seen: Set<String> = []
+        let names = request.groupsNames.filter { seen.insert($0).inserted }
+        GroupResponseCollector<Result>.collect(names, call: call) {
+            Result(refusing: $0, $1)
+        } request: { groupId, add in
+            delete(groupId, call: call, add: add)
+        } done: { results in
+            call.respond(DeleteGroupsResponse { $0.results = results })
+        }
+    }
+
+    private static func delete(
+        _ groupId: String, call: Call, isLastAttempt: Bool = false, add: @escaping (Result) -> Void
+    ) {
+        call.shard.groups.submit(groupId) { core, token, moment in
+            core.deleteGroup(groupId, token: token, moment: moment)
+        } completion: { outcome in
+            switch outcome {
+            case .success(.finished(let code)): add(Result(refusing: groupId, code))
+            case .success(.needsDeletionOfStates(let partitions)):
+                guard !isLastAttempt else { return add(Result(refusing: groupId, .nonEmptyGroup)) }
+                call.markWaiting()
+                call.shard.shares.initializer.delete(partitions, of: groupId) { codes in
+                    if let code = codes.values.first(where: \.isError) { return add(Result(refusing: groupId, code)) }
+                    delete(groupId, call: call, isLastAttempt: true, add: add)
+                }
+            case .failure(let error): add(Result(refusing: groupId, error.code))
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+// FindCoordinator: locates the coordinator of a group, transactional ID or share partition. The first request of each
+// type creates that coordinator's internal topic.
+
+import Basics
+import ClusterImage
+import CoordinatorRuntime
+import DataPath
+import Environment
+import KafkaProtocol
+import MetadataService
+import Peers
+import ReplicaManagement
+import ShareGroups
+
+enum FindCoordinatorHandler {
+    private enum KeyType: Int8 {
+        case group = 0
+        case transaction = 1
+        case sharePartition = 2
+
+        var topic: CoordinatorTopic {
+            switch self {
+            case .group: .groups
+            case .transaction: .transactions
+            case .sharePartition: .shares
+            }
+        }
+    }
+
+    private typealias Found = FindCoordinatorResponse.Coordinator
+
+    /// The first version that has several keys in one request.
+    private static let firstBatchVersion: Int16 = 4
+
+    static func handle(_ request: FindCoordinatorRequest, call: Call) {
+        guard let type = KeyType(rawValue: request.keyType), missingFeature(type, call: call) == nil else {
+            return respond(request, call: call)
+        }
+        type.topic.createIfMissing(call.shard.context) { respond(request, call: call) }
+    }
+
+    private static func respond(_ request: FindCoordinatorRequest, call: Call) {
+        guard call.version < firstBatchVersion else {
+            return call.respond(
+                FindCoordinatorResponse {
+                    $0.coordinators = request.coordinatorKeys.map { find($0, type: request.keyType, call: call) }
+                })
+        }
+        let found = find(request.key, type: request.keyType, call: call)
+        let reason = found.errorMessage == "" ? found.errorCode.message : found.errorMessage
+        call.respond(
+            FindCoordinatorResponse {
+                $0.nodeId = found.nodeId
+                $0.host = found.host
+                $0.port = found.port
+                $0.errorCode = found.errorCode
+                $0.errorMessage = found.errorCode == .none ? "NONE" : reason
+            })
+    }
+
+    /// Returns an error for a transaction key if the cluster does not support transactions yet.
+    private static func missingFeature(_ type: KeyType, call: Call) -> (code: ErrorCode, text: String)? {
+        type == .transaction ? call.shard.node.error(without: .transactions) : nil
+    }
+
+    /// Returns the endpoint of the coordinator, or the error if there is none.
+    private static func find(_ key: String, type: Int8, call: Call) -> Found {
+        func missing(_ code: ErrorCode, _ message: String = "") -> Found {
+            Found {
+                $0.key = key
+                $0.nodeId = -1
+                $0.port = -1
+                $0.errorCode = code
+                $0.errorMessage = message
+            }
+        }
+        guard let type = KeyType(rawValue: type) else {
+            return missing(.invalidRequest, ErrorCode.invalidRequest.message)
+        }
+        if let error = missingFeature(type, call: call) { return missing(error.code, error.text) }
+        guard let name = type == .sharePartition ? SharePartitionKey(key)?.description : key else {
+            return missing(.invalidRequest)
+        }
+        guard let id = call.shard.context.peers.coordinator(of: name, in: type.topic),
+            let broker = call.shard.view.image.brokers[id],
+            !broker.isFenced, let endpoint = broker.endpoint(call.context.listener)
+        else { return missing(.coordinatorNotAvailable) }
+        return Found {
+            $0.key = key
+            $0.nodeId = broker.id.rawValue
+            $0.host = endpoint.host
+            $0.port = Int32(clamping: endpoint.port)
+        }
+    }
+}

@@ -1,0 +1,87 @@
+// OffsetCommit, which is translated for `GroupCoordinators.commit`, and OffsetDelete, whose unknown partitions get
+// their errors here.
+
+import Basics
+import ClusterImage
+import CoordinatorRuntime
+import Groups
+import KafkaProtocol
+import ReplicaManagement
+
+enum OffsetCommitHandler {
+    /// The first version that names topics by ID.
+    private static let firstVersionWithTopicIds: Int16 = 10
+
+    static func handle(_ request: OffsetCommitRequest, call: Call) {
+        let parts = ResolvedOffsetCommit(
+            OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, view: call.shard.view)
+        call.shard.groups.commit(parts, by: call.groupClient(), within: call.postDelay) {
+            call.respond(OffsetCommitResponse($0))
+        }
+    }
+}
+
+extension OffsetCommit {
+    fileprivate init(_ request: OffsetCommitRequest) {
+        let topics = request.topics.map { topic in
+            Topic(
+                topic.name, id: topic.topicId,
+                partitions: topic.partitions.map {
+                    .init(
+                        $0.partitionIndex, offset: $0.committedOffset, leaderEpoch: $0.committedLeaderEpoch,
+                        metadata: $0.committedMetadata)
+                })
+        }
+        self.init(
+            topics, of: request.groupId, by: request.memberId, instance: request.groupInstanceId,
+            epoch: request.generationIdOrMemberEpoch, retentionMs: request.retentionTimeMs)
+    }
+}
+
+extension OffsetCommitResponse {
+    fileprivate init(_ result: [OffsetCommit.Topic]) {
+        self.init {
+            $0.topics = result.map { topic in
+                .init {
+                    $0.name = topic.name
+                    $0.topicId = topic.id
+                    $0.partitions = topic.partitions.map { done in
+                        .init {
+                            $0.partitionIndex = done.index
+                            $0.errorCode = done.error
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+enum OffsetDeleteHandler {
+    private typealias Topic = OffsetDeleteResponse.OffsetDeleteResponseTopic
+
+    static func handle(_ request: OffsetDeleteRequest, call: Call) {
+        var known = request
+        known.topics = []
+        var unknown: [Topic] = []
+        for topic in request.topics {
+            let partitions = call.shard.view.topic(topic.name)?.image.partitions ?? [:]
+            var requested = topic
+            requested.partitions = topic.partitions.filter { partitions[$0.partitionIndex] != nil }
+            if !requested.partitions.isEmpty || topic.partitions.isEmpty { known.topics.append(requested) }
+            requested.partitions = topic.partitions.filter { partitions[$0.partitionIndex] == nil }
+            if !requested.partitions.isEmpty { unknown.append(Topic(refusing: requested, .unknownTopicOrPartition)) }
+        }
+        let requested = known
+        let client = call.groupClient()
+        call.submitToCoordinator(of: request.groupId) { core, token, moment in
+            core.deleteOffsets(requested, client: client, token: token, moment: moment)
+        } completion: { outcome in
+            var response = outcome.reply { code in OffsetDeleteResponse { $0.errorCode = code } }
+            if !response.errorCode.isError {
+                response.topics.append(unknown, by: \.name) { $0.partitions += $1.partitions }
+            }
+            call.respond(response)
+        }
+    }
+}

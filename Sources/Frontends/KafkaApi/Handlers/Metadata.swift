@@ -1,0 +1,125 @@
+// Metadata: brokers, topics, partitions and leaders. A request for an unknown topic can create it.
+
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+enum MetadataHandler {
+    static func handle(_ request: MetadataRequest, call: Call) {
+        let missing = missingTopics(request, call: call)
+        guard !missing.isEmpty else { return call.respond(response(request, call: call)) }
+        let configuration = call.shard.node.configuration
+        let creation = CreateTopicsRequest {
+            $0.topics = missing.map { CreateTopicsRequest.CreatableTopic(automatic: $0, on: configuration) }
+        }
+        // New partitions are charged to the client's quota. A topic that exceeds it stays unknown until the client
+        // retries.
+        let client = RequestingClient(parking: call, version: CreateTopicsRequest.versions.upperBound)
+        call.shard.node.sendToController(creation, of: client, timeout: .seconds(10), on: call.loop) { _ in
+            call.respond(response(request, call: call))
+        }
+    }
+
+    /// Returns the unknown topics that the request names and that both client and broker allow to create.
+    private static func missingTopics(_ request: MetadataRequest, call: Call) -> [String] {
+        guard request.allowAutoTopicCreation || call.version < 4, let topics = request.topics,
+            call.shard.node.configuration.bool("auto.create.topics.enable")
+        else { return [] }
+        var seen: Set<String> = []
+        let missing = topics.compactMap { topic -> String? in
+            guard let name = topic.name, topic.topicId == .zero || call.version < 12,
+                call.shard.view.topic(name) == nil,
+                TopicName.validationError(for: name) == nil, !TopicName.isInternal(name), seen.insert(name).inserted
+            else { return nil }
+            return name
+        }
+        // The controller would reject a larger request.
+        return missing.count <= Controller.maxPartitionsPerRequest ? missing : []
+    }
+
+    private static func response(_ request: MetadataRequest, call: Call) -> MetadataResponse {
+        let view = call.shard.view
+        return MetadataResponse {
+            $0.clusterId = view.image.clusterId
+            $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
+            for broker in view.liveBrokers {
+                guard let endpoint = broker.endpoint(call.context.listener) else { continue }
+                $0.brokers.append(
+                    MetadataResponse.MetadataResponseBroker {
+                        $0.nodeId = broker.id.rawValue
+                        $0.host = endpoint.host
+                        $0.port = Int32(clamping: endpoint.port)
+                        $0.rack = broker.rack
+                    })
+            }
+            $0.topics = topics(request, call: call)
+            $0.clusterAuthorizedOperations =
+                request.includeClusterAuthorizedOperations ? AuthorizedOperations.cluster : Int32.min
+        }
+    }
+
+    private static func topics(_ request: MetadataRequest, call: Call) -> [MetadataResponse.MetadataResponseTopic] {
+        let view = call.shard.view
+        guard let requested = request.topics, call.version > 0 || !requested.isEmpty else {
+            return view.byId.values.sorted { $0.name < $1.name }.map { topic($0, request: request, call: call) }
+        }
+        // As in Kafka, a repeated topic is described once. Otherwise a small request could ask for a response without
+        // limit.
+        var (names, ids): (Set<String>, Set<Uuid>) = ([], [])
+        return requested.compactMap { entry in
+            let name = entry.name ?? ""
+            guard entry.topicId == .zero ? names.insert(name).inserted : ids.insert(entry.topicId).inserted else {
+                return nil
+            }
+            if entry.topicId != .zero {
+                guard let found = view.topic(entry.topicId) else {
+                    return unknown(nil, id: entry.topicId, code: .unknownTopicId)
+                }
+                return topic(found, request: request, call: call)
+            }
+            if let found = view.topic(name) { return topic(found, request: request, call: call) }
+            let isLegal = TopicName.validationError(for: name) == nil
+            return unknown(name, id: .zero, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
+        }
+    }
+
+    private static func unknown(
+        _ name: String?, id: Uuid, code: ErrorCode
+    ) -> MetadataResponse.MetadataResponseTopic {
+        MetadataResponse.MetadataResponseTopic {
+            $0.errorCode = code
+            $0.name = name
+            $0.topicId = id
+            $0.isInternal = name.map(TopicName.isInternal) ?? false
+        }
+    }
+
+    private static func topic(
+        _ topic: TopicView, request: MetadataRequest, call: Call
+    ) -> MetadataResponse.MetadataResponseTopic {
+        let image = call.shard.view.image
+        return MetadataResponse.MetadataResponseTopic {
+            $0.name = topic.name
+            $0.topicId = topic.id
+            $0.isInternal = TopicName.isInternal(topic.name)
+            $0.topicAuthorizedOperations =
+                request.includeTopicAuthorizedOperations ? AuthorizedOperations.topic : Int32.min
+            $0.partitions = topic.image.sortedPartitions.map { index, partition in
+                let hasLeader = image.isUnfenced(partition.leader)
+                return MetadataResponse.MetadataResponsePartition {
+                    $0.errorCode = hasLeader ? .none : .leaderNotAvailable
+                    $0.partitionIndex = index
+                    $0.leaderId = hasLeader ? partition.leader.rawValue : -1
+                    $0.leaderEpoch = partition.leaderEpoch.rawValue
+                    $0.replicaNodes = partition.replicas.map(\.rawValue)
+                    $0.isrNodes = partition.inSync.map(\.rawValue)
+                    $0.offlineReplicas = image.offlineReplicas(of: partition).map(\.rawValue)
+                }
+            }
+        }
+    }
+}

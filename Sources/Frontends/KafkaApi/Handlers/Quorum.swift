@@ -1,0 +1,38 @@
+// Requests of the metadata quorum on a controller listener: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and
+// FetchSnapshot of the metadata log. The quorum responds when everything that the response relies on is durable.
+
+import Basics
+import Environment
+import KafkaProtocol
+import Log
+import MetadataService
+import Raft
+
+enum QuorumHandler {
+    static func handle<Request: QuorumRequestMessage>(_ request: Request, call: Call) {
+        let node = call.shard.node
+        guard request.clusterId == nil || request.clusterId == node.identity.clusterId else {
+            return call.respond(Request.Response(errorCode: .inconsistentClusterId))
+        }
+        let version = call.version
+        let confinedCall = Confined(call, to: call.loop)
+        node.controllerLoop.post {
+            let respond: (Request.Response) -> Void = { response in
+                confinedCall.confinement.post { confinedCall.value.respond(response) }
+            }
+            guard let driver = node.metadata?.value,
+                let decoded = request.decoded(for: driver.quorum.local, version: version)
+            else { return respond(request.invalidRequestResponse) }
+            if case .beginEpoch(let epoch, let leader, _) = decoded, epoch >= driver.epoch {
+                driver.recordLeaderAddress(leader, at: request.announcedEndpoints)
+            }
+            driver.receive(decoded) { result, data in
+                var response = Request.Response(result, data: data)
+                if let address = driver.controllerAddress(result.leader) {
+                    response.nodeEndpoints = [Request.Response.NodeEndpoint(result.leader, at: address)]
+                }
+                respond(response)
+            }
+        }
+    }
+}

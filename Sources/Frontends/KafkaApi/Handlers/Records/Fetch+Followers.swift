@@ -1,0 +1,73 @@
+// The leader's handling of follower fetches: progress tracking and replication throttling.
+
+import Basics
+import DataPath
+import Environment
+import Log
+import MetadataService
+import Partitions
+import ReplicaManagement
+
+extension FetchHandler {
+    /// Records that `follower` has all records below its fetch offsets. Called once per request, because the offsets do
+    /// not change while it is parked.
+    func recordFollowerProgress(_ follower: NodeId, brokerEpoch: Int64) {
+        let replicas = shard.replicas
+        let view = shard.view
+        let eligibleEpoch = view.eligibleEpoch(of: follower)
+        for state in partitions {
+            let key = state.key
+            guard let replica = topic(key)?.replicas[key.partition], let epoch = replica.leaderEpoch,
+                state.position.leaderEpoch.rawValue < 0 || state.position.leaderEpoch == epoch
+            else { continue }
+            // The offset proves nothing if it lies outside this log, or if the follower's log differs from it.
+            let offset = state.position.offset
+            guard offset >= replica.log.startOffset, offset <= replica.log.endOffset,
+                replica.divergence(from: state.position) == nil
+            else {
+                continue
+            }
+            let fetch = ReplicaFetch(
+                replica: follower, brokerEpoch: brokerEpoch, offset: offset, startOffset: Offset(state.logStartOffset),
+                isEligible: eligibleEpoch != nil && (brokerEpoch < 0 || brokerEpoch == eligibleEpoch))
+            switch replica.recordFetch(fetch, in: epoch, at: call.loop.now, maxLag: replicas.maxReplicaLag) {
+            case .success(let mayJoin):
+                if mayJoin { replicas.proposeInSyncChange(replica, eligible: view.eligibleEpochs) }
+            case .failure(.unknownReplica):
+                // The follower may already know an assignment that this node does not know yet.
+                followerErrors[key] = state.position.leaderEpoch.rawValue >= 0 ? .futureLeaderEpoch : .notLeader
+            case .failure(.stale), .failure(.notLeader): followerErrors[key] = .notLeader
+            }
+        }
+    }
+
+    /// Whether `follower` gets no records now: it is throttled and not in sync, and the quota is exceeded (KIP-73).
+    func isThrottled(_ follower: NodeId, replica: Partition, topic: TopicView) -> Bool {
+        let replicas = shard.replicas
+        guard topic.isThrottledLeader(replica.id.partition, on: replicas.node.nodeId), let leader = replica.leader
+        else {
+            return false
+        }
+        return !leader.inSync.contains(follower) && replicas.quotas.leader.isExceeded(replicas, at: call.loop.now)
+    }
+
+    /// Returns the result for a throttled follower. Nothing wakes its request: it gets records when it fetches again.
+    func throttledResult(_ replica: Partition, position: ReadPosition) -> PartitionRead {
+        var result = PartitionRead(withoutRecordsOf: replica)
+        result.divergence = replica.divergence(from: position)
+        return result
+    }
+
+    /// Counts the bytes that throttled replicas get, in sync or not.
+    func countThrottled(_ results: [PartitionRead]) {
+        let replicas = shard.replicas
+        var bytes = 0
+        for index in results.indices where results[index].count > 0 {
+            let key = partitions[index].key
+            if topic(key)?.isThrottledLeader(key.partition, on: replicas.node.nodeId) ?? false {
+                bytes += results[index].count
+            }
+        }
+        replicas.quotas.leader.record(bytes, at: call.loop.now)
+    }
+}

@@ -1,0 +1,323 @@
+// The Fetch handler: starts a `ReadOperation` and builds the response from its results. `FetchSessions` determines
+// which partitions to read, and `Fetch+Followers` has the replication logic.
+
+import Authorization
+import Basics
+import Bytes
+import ClusterImage
+import DataPath
+import Environment
+import KafkaProtocol
+import Log
+import MetadataService
+import Monitoring
+import Partitions
+import Quotas
+import ReplicaManagement
+
+/// One Fetch request in flight. Owner: the loop of its connection.
+final class FetchHandler: ReadClient {
+    let call: Call
+    /// Whether the client names topics by ID.
+    private let usesTopicIds: Bool
+    /// The broker that fetches as a follower; nil for a consumer.
+    private let follower: NodeId?
+    /// Errors of partitions whose leader rejected the follower's progress.
+    var followerErrors: [PartitionKey: PartitionError] = [:]
+    private let requested: RequestedPartitions
+    /// The rack of a consumer; empty if it names none.
+    private let rack: String
+
+    /// Fast path for single-partition requests, which avoids decoding into arrays. If a sessionless consumer finds
+    /// records, it is served without allocating a handler or an operation. Returns false, without side effects, for
+    /// other requests and unknown topics.
+    static func handleSingle(_ reader: ByteReader, call: Call) -> Bool {
+        guard !call.context.origin.isForControllers, let request = SingleFetchRequest(reader, version: call.version)
+        else {
+            return false
+        }
+        let parameters = request.parameters
+        guard let position = request.position else {
+            FetchHandler(parameters, named: [], call: call)?.start(parameters)
+            return true
+        }
+        guard let topic = call.shard.context.topic(request.topicName(in: reader), id: request.topicId) else {
+            return false
+        }
+        if respondImmediately(parameters, position: position, topic: topic, call: call) { return true }
+        let named = RequestedPartition(
+            topicId: request.topicId, topicName: request.hasTopicName ? topic.name : "", given: position)
+        FetchHandler(parameters, named: [named], call: call)?.start(parameters)
+        return true
+    }
+
+    /// Returns false if the request must wait or needs the general path: it involves a session, a follower, a quota or
+    /// an uncached authorization.
+    private static func respondImmediately(
+        _ parameters: FetchRequestParameters, position: FetchPosition, topic: TopicView, call: Call
+    ) -> Bool {
+        let shard = call.shard
+        guard parameters.sessionEpoch == FetchSessionEpoch.final, parameters.sessionId == 0, parameters.replicaId < 0,
+            parameters.minBytes <= 1,
+            !shard.activeQuotas.fetch, !shard.activeQuotas.request,
+            call.access?.wasAllowedToFetch(from: topic.name) ?? true
+        else { return false }
+        let source = PartitionReader.Source(
+            position.partition, of: topic, position: ReadPosition(position), mayUseFollower: call.version >= 11,
+            rack: "", context: shard.context)
+        guard
+            let read = ImmediateRead.from(
+                source, limit: parameters.limit, maxBytes: parameters.maxBytes(in: shard), context: shard.context)
+        else {
+            return false
+        }
+        var response = SingleFetchResponse()
+        response.topicName = topic.name
+        response.topicId = topic.id
+        response.partition = position.partition
+        response.highWatermark = read.highWatermark.rawValue
+        response.lastStableOffset = read.lastStable.rawValue
+        response.logStartOffset = read.logStart.rawValue
+        response.listsAborted = parameters.limit == .lastStable
+        response.records = read.region
+        call.respond(response)
+        return true
+    }
+
+    static func handle(_ request: FetchRequest, call: Call) {
+        let parameters = FetchRequestParameters(request, version: call.version)
+        FetchHandler(
+            parameters, named: request.namedPartitions, forgotten: request.forgottenPartitions, rack: request.rackId,
+            call: call)?.start(
+                parameters)
+    }
+
+    /// Returns nil, and responds, if the request does not fit its session.
+    init?(
+        _ parameters: FetchRequestParameters, named: [RequestedPartition], forgotten: [PartitionKey] = [],
+        rack: String = "", call: Call
+    ) {
+        do throws(FetchSessionError) {
+            requested = try call.shard.sessions.partitions(
+                parameters, named: named, forgotten: forgotten, version: call.version, now: call.loop.now,
+                random: call.shard.node.environment.random)
+        } catch {
+            call.respond(FetchResponse { $0.errorCode = error.code })
+            return nil
+        }
+        self.call = call
+        usesTopicIds = call.version >= 13
+        follower = parameters.replicaId < 0 ? nil : NodeId(parameters.replicaId)
+        self.rack = parameters.replicaId < 0 ? rack : ""
+    }
+
+    func start(_ parameters: FetchRequestParameters) {
+        var maxBytes = parameters.maxBytes(in: shard)
+        if let follower {
+            call.kind = .replication
+            if call.access?.isNode() ?? true {
+                recordFollowerProgress(follower, brokerEpoch: parameters.replicaEpoch)
+            }
+        } else {
+            maxBytes = min(maxBytes, call.maxFetchBytes)
+        }
+        ReadOperation.start(
+            shard.context, for: call, client: self, limit: parameters.limit, minBytes: Int(parameters.minBytes),
+            maxBytes: maxBytes,
+            waitMs: parameters.maxWaitMs)
+    }
+
+    var shard: Shard { call.shard }
+    /// The partitions to read, in order.
+    var partitions: [RequestedPartition] { requested.partitions }
+
+    func topic(_ key: PartitionKey) -> TopicView? {
+        shard.context.topic(key.topicName, id: key.topicId, usesIds: usesTopicIds)
+    }
+
+    func sources() -> [PartitionReader.Source] {
+        let access = call.access
+        let partitions = partitions
+        // Rack-aware consumers may fetch from a follower (KIP-392).
+        let mayUseFollower = follower == nil && call.version >= 11
+        return partitions.indices.map { index in
+            let key = partitions[index].key
+            let position = partitions[index].position
+            let topic = topic(key)
+            if let access, let name = usesTopicIds ? topic?.name : key.topicName,
+                !access.mayFetch(from: name, isFollower: follower != nil)
+            {
+                return .known(PartitionRead(.notAllowed))
+            }
+            if !followerErrors.isEmpty, let error = followerErrors[key] { return .known(PartitionRead(error)) }
+            let source = PartitionReader.Source(
+                key.partition, of: topic, position: position, mayUseFollower: mayUseFollower, rack: rack,
+                context: shard.context)
+            guard let follower, let topic, case .replica(let replica, _) = source,
+                isThrottled(follower, replica: replica, topic: topic)
+            else {
+                return source
+            }
+            return .known(throttledResult(replica, position: position))
+        }
+    }
+
+    // MARK: Response
+
+    func finish(_ results: [PartitionRead]) {
+        var throttleTimeMs: Int32 = 0
+        if follower != nil {
+            countThrottled(results)
+        } else {
+            var bytes = 0
+            for index in results.indices { bytes += results[index].count }
+            let (delay, isRefused) = call.recordFetch(bytes)
+            throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
+            if isRefused { return respondWithoutRecords(FetchResponse { $0.throttleTimeMs = throttleTimeMs }) }
+        }
+        for index in results.indices {
+            count(results[index].count, hasFailed: results[index].error != nil, replica: results[index].replica)
+        }
+        guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain,
+            mustInclude(results[0], sent: partitions[0].sent)
+        else {
+            return respond(results, throttleTimeMs: throttleTimeMs)
+        }
+        partitions[0].sent?.record(results[0])
+        requested.session?.rotate()
+        call.respond(SingleFetchResponse(results[0], of: partitions[0].key, sessionId: requested.session?.id ?? 0))
+    }
+
+    private func respond(_ results: [PartitionRead], throttleTimeMs: Int32) {
+        var response = FetchResponse()
+        response.throttleTimeMs = throttleTimeMs
+        response.sessionId = requested.session?.id ?? 0
+        let partitions = partitions
+        for index in results.indices {
+            let key = partitions[index].key
+            let sent = partitions[index].sent
+            if mustInclude(results[index], sent: sent) {
+                add(data(results[index], of: key.partition), of: key, to: &response)
+            }
+            sent?.record(results[index])
+        }
+        requested.session?.rotate()
+        if results.indices.contains(where: { results[$0].leader != nil }) { addLeaderEndpoints(&response) }
+        call.respond(response)
+    }
+
+    /// Responds to a client that has exceeded its quota. If the request has opened a session, the session is closed
+    /// again: the response names none, so that the next request opens another one.
+    private func respondWithoutRecords(_ throttled: FetchResponse) {
+        var response = throttled
+        if let session = requested.session {
+            if requested.isFull { shard.sessions.close(session.id) } else { response.sessionId = session.id }
+        }
+        call.respond(response)
+    }
+
+    private func count(_ bytes: Int, hasFailed: Bool, replica: Partition?) {
+        if follower == nil {
+            replica?.traffic.fetched(bytes, hasFailed: hasFailed)
+        } else {
+            shard.counters.replicatedBytes += bytes
+        }
+    }
+
+    /// Whether the response must include the partition. Incremental fetches omit unchanged ones.
+    private func mustInclude(_ result: PartitionRead, sent: SentPartition?) -> Bool {
+        guard let sent else { return true }
+        return requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || sent.hadError
+            || sent.highWatermark != result.highWatermark.rawValue || sent.startOffset != result.logStart.rawValue
+    }
+
+    private func data(_ result: PartitionRead, of partition: Int32) -> FetchResponse.PartitionData {
+        var data = FetchResponse.PartitionData()
+        data.partitionIndex = partition
+        data.highWatermark = result.highWatermark.rawValue
+        data.lastStableOffset = result.lastStable.rawValue
+        data.logStartOffset = result.logStart.rawValue
+        data.records = result.region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
+        data.abortedTransactions = result.aborted?.map { aborted in
+            FetchResponse.AbortedTransaction {
+                $0.producerId = aborted.producerId
+                $0.firstOffset = aborted.firstOffset.rawValue
+            }
+        }
+        if let (epoch, end) = result.divergence {
+            data.divergingEpoch.epoch = epoch.rawValue
+            data.divergingEpoch.endOffset = end.rawValue
+        }
+        if let (id, epoch) = result.leader {
+            data.currentLeader.leaderId = id.rawValue
+            data.currentLeader.leaderEpoch = epoch.rawValue
+        }
+        if let nearer = result.preferredReadReplica { data.preferredReadReplica = nearer.rawValue }
+        guard let error = result.error else { return data }
+        // Old clients treat unknown error codes as fatal, but refresh their metadata on NOT_LEADER_OR_FOLLOWER.
+        data.errorCode =
+            error == .storage && call.version <= 5 ? .notLeaderOrFollower : error.code(usesTopicIds: usesTopicIds)
+        // As in Kafka's responses, the list is empty for unknown topics and partitions, and null for other errors.
+        if error == .unknownTopic || error == .unknownPartition { data.abortedTransactions = [] }
+        return data
+    }
+
+    private func add(
+        _ data: FetchResponse.PartitionData, of key: PartitionKey, to response: inout FetchResponse
+    ) {
+        let isSame = response.responses.last.map {
+            usesTopicIds ? $0.topicId == key.topicId : $0.topic == key.topicName
+        }
+        if isSame ?? false {
+            response.responses[response.responses.count - 1].partitions.append(data)
+            return
+        }
+        response.responses.append(
+            FetchResponse.FetchableTopicResponse {
+                $0.topic = key.topicName
+                $0.topicId = key.topicId
+                $0.partitions = [data]
+            })
+    }
+
+    /// Adds the endpoints of the leaders that the response names (KIP-951).
+    private func addLeaderEndpoints(_ response: inout FetchResponse) {
+        var ids: [Int32] = []
+        for topic in response.responses {
+            for partition in topic.partitions where partition.currentLeader.leaderId >= 0 {
+                ids.append(partition.currentLeader.leaderId)
+            }
+        }
+        if !ids.isEmpty { response.nodeEndpoints = call.endpoints(of: ids) }
+    }
+}
+
+extension FetchRequestParameters {
+    var limit: PartitionReader.Limit { replicaId >= 0 ? .logEnd : isolationLevel == 1 ? .lastStable : .highWatermark }
+
+    func maxBytes(in shard: Shard) -> Int { min(Int(max(0, maxBytes)), shard.limits.maxFetchBytes) }
+}
+
+extension SentPartition {
+    fileprivate func record(_ result: PartitionRead) {
+        highWatermark = result.highWatermark.rawValue
+        startOffset = result.logStart.rawValue
+        hadError = result.error != nil
+        hadRecords = result.count > 0
+    }
+}
+
+extension SingleFetchResponse {
+    fileprivate init(_ result: PartitionRead, of key: PartitionKey, sessionId: Int32) {
+        self.init()
+        self.sessionId = sessionId
+        topicName = key.topicName
+        topicId = key.topicId
+        partition = key.partition
+        highWatermark = result.highWatermark.rawValue
+        lastStableOffset = result.lastStable.rawValue
+        logStartOffset = result.logStart.rawValue
+        listsAborted = result.aborted != nil
+        records = result.region
+    }
+}

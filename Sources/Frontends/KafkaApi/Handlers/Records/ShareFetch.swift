@@ -1,0 +1,208 @@
+// ShareFetch and ShareAcknowledge: pass a member's request to `LocalShareGroups` and build the response from the
+// outcome.
+
+import Authorization
+import Basics
+import Bytes
+import DataPath
+import KafkaProtocol
+import ShareGroups
+
+enum ShareFetchHandler {
+    static func handle(_ request: ShareFetchRequest, call: Call) {
+        func refuse(_ code: ErrorCode) { call.respond(ShareFetchResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call),
+            !request.isInvalidRenewal
+        else {
+            return refuse(.invalidRequest)
+        }
+        let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
+        let demand = request.demand(byteLimit: call.shard.limits.maxFetchBytes)
+        client.submit(call) { call.shard.shares.fetch(step, demand: demand) { respond($0, call: call) } }
+    }
+
+    private static func respond(_ outcome: ShareOutcome, call: Call) {
+        var response = ShareFetchResponse()
+        response.errorCode = outcome.code
+        response.acquisitionLockTimeoutMs = outcome.lockMilliseconds
+        let topics = outcome.parts.map { part in
+            ShareFetchResponse.ShareFetchableTopicResponse {
+                $0.topicId = part.key.topicId
+                $0.partitions = [data(part)]
+            }
+        }
+        response.responses.append(topics, by: \.topicId) { $0.partitions += $1.partitions }
+        response.nodeEndpoints = call.endpoints(of: outcome.parts.compactMap { $0.leader?.id.rawValue })
+        let delay = call.recordDelivery(outcome.parts.lazy.flatMap(\.chunks).reduce(0) { $0 + $1.count })
+        response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
+        call.respond(response)
+    }
+
+    private static func data(_ part: ShareOutcome.Part) -> ShareFetchResponse.PartitionData {
+        ShareFetchResponse.PartitionData {
+            $0.partitionIndex = part.key.partition
+            $0.errorCode = part.code
+            $0.currentLeader = part.currentLeader()
+            $0.acknowledgeErrorCode = part.acknowledged?.code ?? .none
+            $0.acknowledgeErrorMessage = part.acknowledged?.message
+            $0.records = part.chunks.isEmpty ? .bytes(.empty) : .pieces(part.chunks)
+            $0.acquiredRecords = part.ranges.map { range in
+                ShareFetchResponse.AcquiredRecords {
+                    $0.firstOffset = range.first
+                    $0.lastOffset = range.last
+                    $0.deliveryCount = range.deliveryCount
+                }
+            }
+        }
+    }
+}
+
+enum ShareAcknowledgeHandler {
+    static func handle(_ request: ShareAcknowledgeRequest, call: Call) {
+        func refuse(_ code: ErrorCode) { call.respond(ShareAcknowledgeResponse { $0.errorCode = code }) }
+        guard call.shard.shares.isEnabled else { return refuse(.unsupportedVersion) }
+        guard let client = ShareClient(request.groupId, memberId: request.memberId, call: call) else {
+            return refuse(.invalidRequest)
+        }
+        let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
+        client.submit(call) { call.shard.shares.acknowledge(step) { respond($0, call: call) } }
+    }
+
+    private static func respond(_ outcome: ShareOutcome, call: Call) {
+        var response = ShareAcknowledgeResponse()
+        response.errorCode = outcome.code
+        response.acquisitionLockTimeoutMs = outcome.lockMilliseconds
+        for part in outcome.parts {
+            if response.responses.last?.topicId != part.key.topicId {
+                response.responses.append(
+                    ShareAcknowledgeResponse.ShareAcknowledgeTopicResponse { $0.topicId = part.key.topicId })
+            }
+            response.responses[response.responses.count - 1].partitions.append(
+                ShareAcknowledgeResponse.PartitionData {
+                    $0.partitionIndex = part.key.partition
+                    $0.currentLeader = part.currentLeader()
+                    $0.errorCode = part.acknowledged?.code ?? .none
+                    $0.errorMessage = part.acknowledged?.message
+                })
+        }
+        response.nodeEndpoints = call.endpoints(of: outcome.parts.compactMap { $0.leader?.id.rawValue })
+        call.respond(response)
+    }
+}
+
+extension ShareClient {
+    /// Nil if the request does not name the member.
+    fileprivate init?(_ groupId: String?, memberId: String?, call: Call) {
+        guard let groupId, !groupId.isEmpty, let memberId, !memberId.isEmpty else { return nil }
+        self.init(
+            groupId: groupId, memberId: memberId, connection: call.connectionNumber, subject: call.access?.subject)
+    }
+
+    /// Runs `send`, which submits the request to the share group, and arranges to notify the group on disconnect or
+    /// shutdown.
+    fileprivate func submit(_ call: Call, send: () -> Void) {
+        let shares = call.shard.shares
+        guard call.onConnectionClose("share:" + groupId, action: { shares.endConnection(of: self) }) else {
+            return call.fail("the connection has members of too many share groups: use further connections")
+        }
+        send()
+        call.park { if $0 == .nodeStopping { shares.finishFetches(of: self) } }
+    }
+}
+
+extension ShareOutcome.Part {
+    /// Uses -1 if there is no leader to report, because some clients treat 0 as a broker ID.
+    fileprivate func currentLeader<Leader: CurrentLeader>() -> Leader {
+        Leader {
+            $0.leaderId = leader?.id.rawValue ?? -1
+            $0.leaderEpoch = leader?.epoch.rawValue ?? -1
+        }
+    }
+}
+
+/// A range of records with one acknowledgement for all, or one for each.
+protocol AcknowledgementRange {
+    var firstOffset: Int64 { get }
+    var lastOffset: Int64 { get }
+    var acknowledgeTypes: [Int8] { get }
+}
+
+extension ShareFetchRequest.AcknowledgementBatch: AcknowledgementRange {}
+extension ShareAcknowledgeRequest.AcknowledgementBatch: AcknowledgementRange {}
+
+extension PartitionAcknowledgements {
+    /// The ranges must be ascending. Locks can be renewed only if `isRenewal` is set.
+    fileprivate init(_ key: TopicIdPartition, ranges: [some AcknowledgementRange], isRenewal: Bool) {
+        var acknowledgements: [ShareAcknowledgement] = []
+        var previous: Int64 = 0
+        let isValid = ranges.allSatisfy { range in
+            defer { previous = range.lastOffset }
+            return range.firstOffset >= previous && range.lastOffset >= range.firstOffset && range.lastOffset < .max
+                && PartitionAcknowledgements.add(range, isRenewal: isRenewal, to: &acknowledgements)
+        }
+        self.init(key, list: isValid ? acknowledgements : nil)
+    }
+
+    private static func add(
+        _ range: some AcknowledgementRange, isRenewal: Bool, to acknowledgements: inout [ShareAcknowledgement]
+    ) -> Bool {
+        let types = range.acknowledgeTypes
+        guard types.count == 1 || Int64(types.count) - 1 == range.lastOffset - range.firstOffset else { return false }
+        for (index, value) in types.enumerated() {
+            guard let type = AcknowledgeType(rawValue: value), type != .renew || isRenewal else { return false }
+            let first = range.firstOffset + Int64(index)
+            let last = types.count == 1 ? range.lastOffset : first
+            if index > 0, acknowledgements.last?.type == type {
+                acknowledgements[acknowledgements.count - 1].last = last
+            } else {
+                acknowledgements.append(ShareAcknowledgement(first: first, last: last, type: type))
+            }
+        }
+        return !types.isEmpty
+    }
+}
+
+extension ShareFetchRequest {
+    func demand(byteLimit: Int) -> ShareFetchParameters {
+        var demand = ShareFetchParameters()
+        demand.added = topics.flatMap { topic in
+            topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0.partitionIndex) }
+        }
+        demand.removed = Set(
+            forgottenTopicsData.flatMap { topic in
+                topic.partitions.map { TopicIdPartition(topic.topicId, partition: $0) }
+            })
+        demand.isRenewal = isRenewAck
+        demand.wait = .milliseconds(Int64(max(0, maxWaitMs)))
+        demand.minBytes = Int(minBytes)
+        demand.maxBytes = min(Int(max(0, maxBytes)), byteLimit)
+        demand.maxRecords = Int(max(0, maxRecords))
+        demand.batchSize = max(1, Int(batchSize))
+        demand.isExact = shareAcquireMode == 1
+        return demand
+    }
+
+    var acknowledgements: [PartitionAcknowledgements] {
+        topics.flatMap { topic in
+            topic.partitions.filter { !$0.acknowledgementBatches.isEmpty }.map {
+                let partition = TopicIdPartition(topic.topicId, partition: $0.partitionIndex)
+                return PartitionAcknowledgements(partition, ranges: $0.acknowledgementBatches, isRenewal: isRenewAck)
+            }
+        }
+    }
+
+    /// Whether a request that renews locks asks for records, too, which it must not.
+    var isInvalidRenewal: Bool { isRenewAck && (maxBytes != 0 || minBytes != 0 || maxRecords != 0 || maxWaitMs != 0) }
+}
+
+extension ShareAcknowledgeRequest {
+    var acknowledgements: [PartitionAcknowledgements] {
+        topics.flatMap { topic in
+            topic.partitions.map {
+                let partition = TopicIdPartition(topic.topicId, partition: $0.partitionIndex)
+                return PartitionAcknowledgements(partition, ranges: $0.acknowledgementBatches, isRenewal: isRenewAck)
+            }
+        }
+    }
+}

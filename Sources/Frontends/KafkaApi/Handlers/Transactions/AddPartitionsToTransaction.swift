@@ -1,0 +1,127 @@
+// AddPartitionsToTxn and AddOffsetsToTxn. Older versions come from clients and have one transaction; newer ones come
+// from the leaders of partitions, which add them or ask whether they belong to a transaction (KIP-890).
+
+import Basics
+import ClusterImage
+import Configuration
+import CoordinatorRuntime
+import KafkaProtocol
+import Peers
+import ReplicaManagement
+import Transactions
+
+enum AddPartitionsHandler {
+    private typealias Result = AddPartitionsToTxnResponse.AddPartitionsToTxnResult
+    private typealias Transaction = AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction
+
+    /// The first version that nodes send to each other.
+    static let firstInterBrokerVersion: Int16 = 4
+    /// The first version whose clients know PRODUCER_FENCED.
+    static let firstVersionWithFenced: Int16 = 2
+
+    static func handle(_ request: AddPartitionsToTxnRequest, call: Call) {
+        call.markWaiting()
+        guard call.version < firstInterBrokerVersion else { return handleAll(request.transactions, call: call) }
+        let transaction = Transaction {
+            $0.transactionalId = request.v3AndBelowTransactionalId
+            $0.producerId = request.v3AndBelowProducerId
+            $0.producerEpoch = request.v3AndBelowProducerEpoch
+            $0.topics = request.v3AndBelowTopics
+        }
+        handle(transaction, call: call) { result in
+            call.respond(AddPartitionsToTxnResponse { $0.resultsByTopicV3AndBelow = result.topicResults })
+        }
+    }
+
+    private static func handleAll(_ transactions: [Transaction], call: Call) {
+        guard !transactions.isEmpty else { return call.respond(AddPartitionsToTxnResponse()) }
+        var results = [Result?](repeating: nil, count: transactions.count)
+        var remaining = transactions.count
+        for (index, transaction) in transactions.enumerated() {
+            handle(transaction, call: call) { result in
+                results[index] = result
+                remaining -= 1
+                guard remaining == 0 else { return }
+                let all = results.compactMap(\.self)
+                call.respond(AddPartitionsToTxnResponse { $0.resultsByTransaction = all })
+            }
+        }
+    }
+
+    private static func handle(_ transaction: Transaction, call: Call, completion: @escaping (Result) -> Void) {
+        let partitions = Set(
+            transaction.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0) } })
+        let refused = refused(partitions, call: call)
+        // All or nothing.
+        guard refused.isEmpty else { return completion(result(transaction) { refused[$0] ?? .operationNotAttempted }) }
+        let producer = ProducerIdentity(id: transaction.producerId, epoch: transaction.producerEpoch)
+        let id = transaction.transactionalId
+        guard !id.isEmpty else { return completion(result(transaction) { _ in .invalidRequest }) }
+        guard !transaction.verifyOnly else {
+            return call.shard.transactions.addOrVerifyLocally(
+                partitions, in: id, producer: producer, isNewProtocol: false
+            ) { codes in
+                completion(result(transaction) { codes[$0] ?? .unknownServerError })
+            }
+        }
+        let clientVersion: Int16 = call.version >= firstInterBrokerVersion ? 2 : 0
+        call.shard.transactions.add(partitions, to: id, producer: producer, clientVersion: clientVersion) { code in
+            completion(result(transaction) { _ in call.version < firstVersionWithFenced ? code.forOldProducers : code })
+        }
+    }
+
+    /// Returns errors for partitions that cannot join a transaction. Clients may not add internal topics; they use
+    /// AddOffsetsToTxn for offsets.
+    private static func refused(_ partitions: Set<TopicPartition>, call: Call) -> [TopicPartition: ErrorCode] {
+        var refused: [TopicPartition: ErrorCode] = [:]
+        for partition in partitions {
+            if call.version < firstInterBrokerVersion, TopicName.isInternal(partition.topic) {
+                refused[partition] = .topicAuthorizationFailed
+            } else if call.shard.view.topic(partition.topic)?.image.partitions[partition.partition] == nil {
+                refused[partition] = .unknownTopicOrPartition
+            }
+        }
+        return refused
+    }
+
+    private static func result(_ transaction: Transaction, code: (TopicPartition) -> ErrorCode) -> Result {
+        Result {
+            $0.transactionalId = transaction.transactionalId
+            $0.topicResults = transaction.topics.map { topic in
+                AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult {
+                    $0.name = topic.name
+                    $0.resultsByPartition = topic.partitions.map { index in
+                        AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult {
+                            $0.partitionIndex = index
+                            $0.partitionErrorCode = code(TopicPartition(topic.name, index))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+enum AddOffsetsHandler {
+    /// `__consumer_offsets` may not exist yet, because the client looks up the group coordinator only after this
+    /// request.
+    static func handle(_ request: AddOffsetsToTxnRequest, call: Call) {
+        CoordinatorTopic.groups.createIfMissing(call.shard.context) { add(request, call: call) }
+    }
+
+    private static func add(_ request: AddOffsetsToTxnRequest, call: Call) {
+        func respond(_ code: ErrorCode) {
+            let known = call.version < AddPartitionsHandler.firstVersionWithFenced ? code.forOldProducers : code
+            call.respond(AddOffsetsToTxnResponse { $0.errorCode = known })
+        }
+        guard !request.transactionalId.isEmpty else { return respond(.invalidRequest) }
+        guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
+            return respond(.coordinatorNotAvailable)
+        }
+        let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
+        call.markWaiting()
+        let offsets = TopicPartition(CoordinatorTopic.groups.name, partition)
+        call.shard.transactions.add(
+            [offsets], to: request.transactionalId, producer: producer, clientVersion: 0, completion: respond)
+    }
+}

@@ -1,0 +1,108 @@
+// Verifies a transactional Produce request with the transaction coordinator (KIP-890), batching its partitions into one
+// request.
+
+import Basics
+import CoordinatorRuntime
+import DataPath
+import Environment
+import KafkaProtocol
+import Log
+import Partitions
+import Records
+import Transactions
+
+/// Owner: the loop of the request's connection.
+final class TransactionVerifier {
+    /// The first version of Produce of the newer protocol, whose clients add no partitions (KIP-890).
+    private static let firstVersionWithNewProtocol: Int16 = 12
+    /// The first version whose clients know TRANSACTION_ABORTABLE.
+    private static let firstVersionWithAbortable: Int16 = 11
+
+    private let transactionalId: String
+    private let call: Call
+    /// The producer of the first batch. All other batches must have the same producer ID.
+    private var producer: ProducerIdentity?
+    private var waiting: [(partition: TopicPartition, completion: (ErrorCode) -> Void)] = []
+
+    init(_ transactionalId: String, call: Call) {
+        self.transactionalId = transactionalId
+        self.call = call
+    }
+
+    private var version: Int16 { call.version }
+    private var isNewProtocol: Bool { version >= TransactionVerifier.firstVersionWithNewProtocol }
+
+    /// The check for a request without a transactional ID.
+    static func refuseAll(
+        _: AppendOperation, _: BatchHeader, _: Partition,
+        completion: @escaping (Result<AppendOrigin, any Error>) -> Void
+    ) {
+        completion(.failure(ProduceError(code: .transactionalIdAuthorizationFailed)))
+    }
+
+    /// Admits a batch whose transaction is open in the log. A transaction's first batch is verified with the
+    /// coordinator first.
+    func check(
+        _ operation: AppendOperation, header: BatchHeader, replica: Partition,
+        completion: @escaping (Result<AppendOrigin, any Error>) -> Void
+    ) {
+        let first = producer ?? ProducerIdentity(id: header.producerId, epoch: header.producerEpoch)
+        producer = first
+        guard first.id == header.producerId else {
+            return completion(.failure(ProduceError(code: .invalidProducerIdMapping)))
+        }
+        guard call.shard.transactions.verifiesPartitions || isNewProtocol else { return completion(.success(.trusted)) }
+        let admission = replica.log.admitTransaction(
+            of: header.producerId, epoch: header.producerEpoch, sequence: header.baseSequence,
+            isNewProtocol: isNewProtocol)
+        switch admission {
+        case .fenced: completion(.failure(ProduceError(code: .invalidProducerEpoch)))
+        case .known: completion(.success(.producer()))
+        case .needsCoordinator(let permit):
+            operation.startWaiting()
+            verify(replica.id, of: first) { [self] code in
+                guard code.isError else { return completion(.success(.producer(permit: permit))) }
+                completion(.failure(ProduceError(code: clientError(for: code), message: reason(code))))
+            }
+        }
+    }
+
+    /// Verifies `partition` together with the others from the same event-loop iteration. The connection is paused until
+    /// the response arrives: once the transaction is open, later batches need no verification and could overtake the
+    /// waiting ones.
+    private func verify(
+        _ partition: TopicPartition, of producer: ProducerIdentity, completion: @escaping (ErrorCode) -> Void
+    ) {
+        waiting.append((partition, completion))
+        guard waiting.count == 1 else { return }
+        call.pauseConnection()
+        call.loop.runNext { [call] in
+            let pending = self.waiting
+            self.waiting = []
+            call.shard.transactions.addOrVerify(
+                Set(pending.map(\.partition)), in: self.transactionalId, producer: producer,
+                isNewProtocol: self.isNewProtocol
+            ) { codes in
+                for (partition, completion) in pending { completion(codes[partition] ?? .unknownServerError) }
+                call.resumeConnection()
+            }
+        }
+    }
+
+    /// Maps a coordinator error for the client. All clients retry NOT_ENOUGH_REPLICAS, but not all expect coordinator
+    /// errors in a Produce response.
+    private func clientError(for code: ErrorCode) -> ErrorCode {
+        switch code {
+        case .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator: .notEnoughReplicas
+        case .concurrentTransactions: isNewProtocol ? code : .notEnoughReplicas
+        case .transactionAbortable: version < TransactionVerifier.firstVersionWithAbortable ? .invalidTxnState : code
+        case .producerFenced: .invalidProducerEpoch
+        default: code
+        }
+    }
+
+    /// Returns a message with the coordinator's error; nil if the client gets this error itself.
+    private func reason(_ code: ErrorCode) -> String? {
+        clientError(for: code) == code ? nil : "The coordinator of the transaction responded: \(code.message)"
+    }
+}

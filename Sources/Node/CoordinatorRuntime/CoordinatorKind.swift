@@ -1,0 +1,104 @@
+// The parameters that distinguish group, transaction and share coordinators, and the request type that all of them
+// accept.
+
+import Basics
+import ClusterImage
+package import CoordinatorKit
+package import DataPath
+import Environment
+package import KafkaProtocol
+import MetadataService
+package import Peers
+package import Records
+package import ReplicaManagement
+
+package struct CoordinatorKind<Core: CoordinatorCore>: Sendable {
+    let topic: CoordinatorTopic
+    /// Compression of the batches in the log.
+    let compression: CompressionType
+    /// Returns the maximum size of a batch.
+    let maxBatchBytes: @Sendable (ClusterView) -> Int
+    /// Time that a reply waits for its records to be committed.
+    let commitTimeout: Duration
+    let makeCore: @Sendable (ClusterView) -> Core
+    /// Applies a change of the cluster.
+    let updateView: @Sendable (inout Core, ClusterView, Moment) -> CoordinatorResult<Core.Record>
+
+    package init(
+        topic: CoordinatorTopic, compression: CompressionType, maxBatchBytes: @escaping @Sendable (ClusterView) -> Int,
+        commitTimeout: Duration, makeCore: @escaping @Sendable (ClusterView) -> Core,
+        updateView: @escaping @Sendable (inout Core, ClusterView, Moment) -> CoordinatorResult<Core.Record>
+    ) {
+        self.topic = topic
+        self.compression = compression
+        self.commitTimeout = commitTimeout
+        self.maxBatchBytes = maxBatchBytes
+        self.makeCore = makeCore
+        self.updateView = updateView
+    }
+}
+
+/// A coordinator's partition while this node leads it in one epoch.
+package struct CoordinatorTerm: Hashable, Sendable {
+    var partition: Int32
+    var epoch: LeaderEpoch
+}
+
+/// A request to a coordinator: a handler to run on its state machine, and a completion to run on the caller's event
+/// loop.
+package struct CoordinatorOperation<Core: CoordinatorCore> {
+    package typealias Decide<Reply: Sendable> =
+        @Sendable (inout Core, ReplyToken<Reply>, Moment) -> CoordinatorResult<Core.Record>
+
+    let decide: @Sendable (inout Core, RequestNumber, Moment) -> CoordinatorResult<Core.Record>
+    let completion: (Result<AddressedReply, CoordinatorError>) -> Void
+
+    package init<Reply>(_ decide: @escaping Decide<Reply>, onReply: @escaping (Result<Reply, CoordinatorError>) -> Void)
+    {
+        self.decide = { decide(&$0, ReplyToken($1), $2) }
+        completion = { onReply($0.map { $0.value() }) }
+    }
+}
+
+extension CoordinatorError {
+    package var code: ErrorCode {
+        switch self {
+        case .loading: .coordinatorLoadInProgress
+        case .notCoordinator: .notCoordinator
+        case .notAvailable: .coordinatorNotAvailable
+        }
+    }
+}
+
+extension Result where Failure == CoordinatorError {
+    /// Returns the reply of the coordinator. If there is none, `failed` makes one with the code of the error.
+    package func reply(or failed: (ErrorCode) -> Success) -> Success {
+        switch self {
+        case .success(let reply): reply
+        case .failure(let error): failed(error.code)
+        }
+    }
+}
+
+extension CoordinatorTopic {
+    /// The partition that `key` belongs to; nil if the topic does not exist.
+    package func partition(of key: String, in view: ClusterView) -> Int32? {
+        view.topic(name).map { CoordinatorTopic.partition(of: key, count: $0.image.partitions.count) }
+    }
+
+    /// Creates the topic if it does not exist, then calls `completion`, whatever the result.
+    package func createIfMissing(_ context: LoopContext, completion: @escaping () -> Void) {
+        guard context.view.topic(name) == nil else { return completion() }
+        let request = creation(context.node.configuration, brokers: context.view.image.brokers.count)
+        context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { result in
+            if case .success(let response) = result, let created = response.topics.first,
+                created.errorCode != .none, created.errorCode != .topicAlreadyExists
+            {
+                context.logger.error(
+                    "coordinator", message: "cannot create a topic that coordinators need",
+                    fields: [("topic", name), ("code", "\(created.errorCode)"), ("reason", created.errorMessage ?? "")])
+            }
+            completion()
+        }
+    }
+}

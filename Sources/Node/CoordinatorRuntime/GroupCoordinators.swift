@@ -1,0 +1,105 @@
+// One event loop's access to this node's group coordinators, and their configuration.
+
+import Basics
+import ClusterImage
+import Configuration
+package import CoordinatorKit
+package import DataPath
+package import Environment
+package import Groups
+package import Log
+import MetadataService
+import Peers
+import Records
+import ReplicaManagement
+package import Transactions
+
+/// Owner: the loop.
+package final class GroupCoordinators {
+    package typealias Decide<Reply: Sendable> = CoordinatorOperation<GroupCoordinator>.Decide<Reply>
+
+    let driver: CoordinatorDriver<GroupCoordinator>
+
+    package init(_ context: LoopContext, among drivers: PerLoop<CoordinatorDriver<GroupCoordinator>>) {
+        driver = CoordinatorDriver(.groups(context.node.configuration), context: context, among: drivers)
+    }
+
+    /// The groups of each coordinator of this loop.
+    package var samples: [GroupSample] { driver.cores.map(\.sample) }
+
+    package var activePartitions: [Int32] { driver.activePartitions }
+
+    package func updateView() { driver.updateView() }
+
+    package func close() { driver.close() }
+
+    /// Runs `decide` on the coordinator of a group, then `completion` on this loop. `CoordinatorDriver.submit` explains
+    /// the other parameters.
+    package func submit<Reply>(
+        _ groupId: String, within delay: Duration = .zero, parking: ((@escaping () -> Void) -> Void)? = nil,
+        decide: @escaping Decide<Reply>, completion: @escaping (Result<Reply, CoordinatorError>) -> Void
+    ) {
+        driver.submit(
+            groupId, operation: CoordinatorOperation(decide, onReply: completion), within: delay, parking: parking)
+    }
+
+    package func submitToAll<Reply>(
+        _ decide: @escaping Decide<Reply>, completion: @escaping (Result<[Reply], CoordinatorError>) -> Void
+    ) {
+        driver.submitToAll(decide, completion: completion)
+    }
+
+    /// Checks whether a transaction may write to a `__consumer_offsets` partition or needs verification first.
+    package func admitTransaction(
+        of producer: ProducerIdentity, in partition: Int32, isNewProtocol: Bool,
+        completion: @escaping (Result<TransactionAdmission, CoordinatorError>) -> Void
+    ) {
+        driver.runOnOwner(
+            partition,
+            work: { owner, finish in
+                finish(
+                    Result { () throws(CoordinatorError) in
+                        try owner.activeLog(partition).admitTransaction(
+                            of: producer.id, epoch: producer.epoch, sequence: nil, isNewProtocol: isNewProtocol)
+                    })
+            }, completion: completion)
+    }
+}
+
+extension GroupSettings {
+    /// Returns the settings with the values that can change while the node runs.
+    fileprivate func current(in view: ClusterView, nodeId: Int32) -> GroupSettings {
+        var settings = self
+        if let topic = view.topic(CoordinatorTopic.groups.name) {
+            settings.maxRecordBytes = topic.configuration.maxMessageBytes
+        }
+        let key = GroupSettings.assignmentIntervalKey
+        if let interval = view.image.brokerSetting(key, of: nodeId).flatMap({ Int64($0) }) {
+            settings.consumer.assignmentInterval = .milliseconds(interval)
+        }
+        if let interval = view.image.brokerSetting(StreamsGroupSettings.assignmentIntervalKey, of: nodeId).flatMap({
+            Int64($0)
+        }) {
+            settings.streams.assignmentInterval = .milliseconds(interval)
+        }
+        return settings
+    }
+}
+
+extension CoordinatorKind<GroupCoordinator> {
+    fileprivate static func groups(_ node: NodeConfiguration) -> CoordinatorKind {
+        let settings = GroupSettings(node)
+        let nodeId = node.nodeId
+        return CoordinatorKind(
+            topic: .groups,
+            compression: settings.compression,
+            maxBatchBytes: { settings.current(in: $0, nodeId: nodeId).maxRecordBytes },
+            commitTimeout: .milliseconds(Int64(node.int("offsets.commit.timeout.ms"))),
+            makeCore: { GroupCoordinator(image: $0.image, settings: settings.current(in: $0, nodeId: nodeId)) },
+            updateView: { core, view, moment in
+                core.applyImage(
+                    view.image, changes: view.changes, settings: settings.current(in: view, nodeId: nodeId),
+                    moment: moment)
+            })
+    }
+}

@@ -1,0 +1,201 @@
+// Sends transaction markers to partition leaders. Markers of many transactions are batched, with one request in flight
+// per broker.
+//
+// A marker is retried until it is written or its partition is deleted. A coordinator in a new epoch resends all
+// markers. A coordinator that reloads within the same epoch sends only the remaining ones, because a duplicate marker
+// could arrive after the producer has begun its next transaction and end that one too.
+//
+// Owner: the coordinator's event loop.
+
+import Basics
+import ClusterImage
+import CoordinatorKit
+import DataPath
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Peers
+import ReplicaManagement
+import Transactions
+
+/// A transaction whose markers are being written.
+final class PendingMarkers {
+    let end: TransactionMarkers
+    let term: CoordinatorTerm
+    var remaining: Set<TopicPartition>
+
+    init(_ end: TransactionMarkers, term: CoordinatorTerm) {
+        self.end = end
+        self.term = term
+        remaining = Set(end.partitions)
+    }
+}
+
+/// The markers that wait to be sent, by the broker that leads their partitions.
+final class MarkerSender {
+    struct Entry {
+        let transaction: PendingMarkers
+        let partition: TopicPartition
+    }
+
+    /// The maximum number of partitions per request.
+    private static let maxPartitionsPerRequest = 5000
+    /// Time before a marker is sent again.
+    private static let backoff = Backoff(fixed: .milliseconds(50))
+
+    private let context: LoopContext
+    private let transactions: CoordinatorDriver<TransactionCoordinator>
+    private let writer: MarkerWriter
+    private var queues: [NodeId: [Entry]] = [:]
+    /// Brokers with a request in flight.
+    private var busy: Set<NodeId> = []
+    /// The transactions with partitions that have no marker yet, by transactional ID.
+    private var unfinished: [String: PendingMarkers] = [:]
+
+    init(_ context: LoopContext, transactions: CoordinatorDriver<TransactionCoordinator>, writer: MarkerWriter) {
+        self.context = context
+        self.transactions = transactions
+        self.writer = writer
+    }
+
+    /// Sends the markers of a transaction, unless this coordinator sends them already.
+    func begin(_ end: TransactionMarkers, term: CoordinatorTerm) {
+        if let known = unfinished[end.transactionalId], known.term == term { return }
+        let transaction = PendingMarkers(end, term: term)
+        unfinished[end.transactionalId] = transaction
+        route(transaction, partitions: transaction.remaining)
+    }
+
+    /// Nothing more is sent for `transaction`.
+    private func forget(_ transaction: PendingMarkers) {
+        let id = transaction.end.transactionalId
+        if unfinished[id] === transaction { unfinished[id] = nil }
+    }
+
+    /// Queues markers for the current leaders of `partitions`.
+    private func route(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
+        guard transactions.leads(transaction.term) else { return forget(transaction) }
+        var leaders: Set<NodeId> = []
+        var leaderless: Set<TopicPartition> = []
+        for partition in partitions.sorted() {
+            guard let found = context.view.topic(partition.topic)?.image.partitions[partition.partition] else {
+                // The topic was deleted.
+                transaction.remaining.remove(partition)
+                continue
+            }
+            guard found.leader != .none else {
+                leaderless.insert(partition)
+                continue
+            }
+            queues[found.leader, default: []].append(Entry(transaction: transaction, partition: partition))
+            leaders.insert(found.leader)
+        }
+        finishIfComplete(transaction)
+        retry(transaction, partitions: leaderless)
+        for leader in leaders.sorted() { sendMarkers(to: leader) }
+    }
+
+    private func retry(_ transaction: PendingMarkers, partitions: Set<TopicPartition>) {
+        guard !partitions.isEmpty else { return }
+        _ = context.loop.schedule(at: context.loop.now + MarkerSender.backoff.delay) { [weak self] in
+            self?.route(transaction, partitions: partitions)
+        }
+    }
+
+    private func finishIfComplete(_ transaction: PendingMarkers) {
+        // If the epoch has changed, the new coordinator is sending its own markers.
+        guard transaction.remaining.isEmpty, transactions.leads(transaction.term) else { return }
+        forget(transaction)
+        let end = transaction.end
+        let operation = CoordinatorOperation<TransactionCoordinator>(
+            { $0.markersWritten(end, token: $1, moment: $2) }, onReply: { _ in })
+        transactions.submit(partition: transaction.term.partition, operation: operation)
+    }
+
+    /// Sends the next request to `leader`, unless one is in flight.
+    private func sendMarkers(to leader: NodeId) {
+        guard !busy.contains(leader), let waiting = queues.removeValue(forKey: leader) else { return }
+        if waiting.count > MarkerSender.maxPartitionsPerRequest {
+            queues[leader] = Array(waiting[MarkerSender.maxPartitionsPerRequest...])
+        }
+        let entries = waiting.prefix(MarkerSender.maxPartitionsPerRequest).filter {
+            transactions.leads($0.transaction.term)
+        }
+        guard !entries.isEmpty else { return sendMarkers(to: leader) }
+        busy.insert(leader)
+        context.peers.send(
+            leader, request: WriteTxnMarkersRequest(entries), lane: .transactions, timeout: .seconds(30),
+            here: writer.write
+        ) {
+            self.busy.remove(leader)
+            self.handle($0, to: entries)
+            self.sendMarkers(to: leader)
+        }
+    }
+
+    private func handle(_ response: WriteTxnMarkersResponse?, to entries: [Entry]) {
+        var results: [Int64: [TopicPartition: ErrorCode]] = [:]
+        for marker in response?.markers ?? [] {
+            for topic in marker.topics {
+                for partition in topic.partitions {
+                    results[marker.producerId, default: [:]][TopicPartition(topic.name, partition.partitionIndex)] =
+                        partition.errorCode
+                }
+            }
+        }
+        var retries: [ObjectIdentifier: (transaction: PendingMarkers, partitions: Set<TopicPartition>)] = [:]
+        var touched: [ObjectIdentifier: PendingMarkers] = [:]
+        for entry in entries {
+            let transaction = entry.transaction
+            let code = results[transaction.end.producerId]?[entry.partition]
+            switch code {
+            // A partition that does not support markers cannot have accepted transactional records either.
+            case .some(.none), .unsupportedForMessageFormat, .unsupportedVersion:
+                transaction.remaining.remove(entry.partition)
+                touched[ObjectIdentifier(transaction)] = transaction
+            case .invalidProducerEpoch, .transactionCoordinatorFenced:
+                // A newer coordinator has taken over and will complete the transaction.
+                forget(transaction)
+                context.logger.warning(
+                    "coordinator", message: "a partition refused the end of a transaction",
+                    fields: [
+                        ("transactionalId", transaction.end.transactionalId), ("partition", "\(entry.partition)"),
+                        ("code", "\(code ?? .none)"),
+                    ], atMostEvery: .seconds(10))
+            default:
+                retries[ObjectIdentifier(transaction), default: (transaction, [])].partitions.insert(entry.partition)
+            }
+        }
+        for transaction in touched.values.sorted(by: { $0.end.producerId < $1.end.producerId }) {
+            finishIfComplete(transaction)
+        }
+        for (transaction, partitions) in retries.values.sorted(by: {
+            $0.transaction.end.producerId < $1.transaction.end.producerId
+        }) {
+            retry(transaction, partitions: partitions)
+        }
+    }
+}
+
+extension WriteTxnMarkersRequest {
+    fileprivate init(_ entries: [MarkerSender.Entry]) {
+        self.init()
+        let grouped = Dictionary(grouping: entries) { ObjectIdentifier($0.transaction) }
+        markers = grouped.values.compactMap { entries -> WritableTxnMarker? in
+            guard let transaction = entries.first?.transaction else { return nil }
+            return WritableTxnMarker {
+                $0.producerId = transaction.end.producerId
+                $0.producerEpoch = transaction.end.epoch
+                $0.transactionResult = transaction.end.isCommitted
+                $0.coordinatorEpoch = transaction.term.epoch.rawValue
+                $0.transactionVersion = Int8(clamping: transaction.end.version)
+                $0.topics = Set(entries.map(\.partition)).byTopic.map { topic, partitions in
+                    WritableTxnMarkerTopic {
+                        $0.name = topic
+                        $0.partitionIndexes = partitions
+                    }
+                }
+            }
+        }.sorted { $0.producerId < $1.producerId }
+    }
+}

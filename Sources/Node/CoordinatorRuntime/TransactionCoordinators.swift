@@ -1,0 +1,221 @@
+// Configures the transaction coordinators and routes requests to them, on this node or another.
+
+package import Basics
+import ClusterImage
+import Configuration
+package import CoordinatorKit
+package import DataPath
+package import Environment
+package import KafkaProtocol
+package import MetadataService
+import Peers
+import Records
+import ReplicaManagement
+package import Transactions
+
+/// Owner: the loop.
+package final class TransactionCoordinators {
+    package typealias Decide<Reply: Sendable> = CoordinatorOperation<TransactionCoordinator>.Decide<Reply>
+
+    private let context: LoopContext
+    private let driver: CoordinatorDriver<TransactionCoordinator>
+    package let producerIds: ProducerIds
+    /// Writes the ends of transactions to the partitions that this node leads.
+    package let markerWriter: MarkerWriter
+
+    package init(
+        _ context: LoopContext, groups: GroupCoordinators,
+        among drivers: PerLoop<CoordinatorDriver<TransactionCoordinator>>
+    ) {
+        self.context = context
+        driver = CoordinatorDriver(.transactions(context.node.configuration), context: context, among: drivers)
+        producerIds = ProducerIds(context.node, on: context.loop)
+        markerWriter = MarkerWriter(context: context, groups: groups.driver)
+        let markers = MarkerSender(context, transactions: driver, writer: markerWriter)
+        driver.perform = { [unowned self] effect, term in
+            switch effect {
+            case .writeMarkers(let end): markers.begin(end, term: term)
+            case .abort(let id, let start):
+                submitWithProducerId(id) { core, freshId, token, moment in
+                    core.abortOverdue(id, start: start, freshId: freshId, token: token, moment: moment)
+                } completion: { _ in
+                }
+            }
+        }
+    }
+
+    /// The number of transactional IDs in each state, at the coordinators of this loop.
+    package var states: [String: Int] { driver.cores.reduce(into: [:]) { $0.merge($1.states, uniquingKeysWith: +) } }
+
+    package func updateView() { driver.updateView() }
+
+    package func close() { driver.close() }
+
+    /// Runs `decide` on the coordinator of a transactional ID, then `completion` on this loop.
+    package func submit<Reply>(
+        _ transactionalId: String, decide: @escaping Decide<Reply>,
+        completion: @escaping (Result<Reply, CoordinatorError>) -> Void
+    ) { driver.submit(transactionalId, operation: CoordinatorOperation(decide, onReply: completion)) }
+
+    package func submitToAll<Reply>(
+        _ decide: @escaping Decide<Reply>, completion: @escaping (Result<[Reply], CoordinatorError>) -> Void
+    ) {
+        driver.submitToAll(decide, completion: completion)
+    }
+
+    /// Runs `decide` on the coordinator of a transactional ID, and again with a new producer ID if the decision needs
+    /// one.
+    package func submitWithProducerId<Reply>(
+        _ transactionalId: String, freshId: Int64? = nil,
+        decide:
+            @escaping @Sendable (inout TransactionCoordinator, Int64?, ReplyToken<TransactionReply<Reply>>, Moment) ->
+            TransactionResult,
+        completion: @escaping (Result<Reply, CoordinatorError>) -> Void
+    ) {
+        submit(transactionalId) { core, token, moment in
+            decide(&core, freshId, token, moment)
+        } completion: { outcome in
+            switch outcome {
+            case .success(.decided(let reply)): completion(.success(reply))
+            case .failure(let error): completion(.failure(error))
+            case .success(.needsProducerId):
+                // A request that was parked in the coordinator has lost its new producer ID. The client retries.
+                guard freshId == nil else { return completion(.failure(.loading)) }
+                self.producerIds.next { id in
+                    guard let id else { return completion(.failure(.loading)) }
+                    self.submitWithProducerId(transactionalId, freshId: id, decide: decide, completion: completion)
+                }
+            }
+        }
+    }
+
+    /// Adds partitions to a transaction whose coordinator is on this node.
+    package func add(
+        _ partitions: Set<TopicPartition>, to id: String, producer: ProducerIdentity, clientVersion: Int16,
+        completion: @escaping (ErrorCode) -> Void
+    ) {
+        submit(id) { core, token, moment in
+            core.addPartitions(
+                partitions, to: id, producer: producer, clientVersion: clientVersion, token: token, moment: moment)
+        } completion: { outcome in
+            completion(outcome.reply { $0 })
+        }
+    }
+
+    // MARK: Requests from partition leaders
+
+    /// Whether partition leaders verify an old-protocol transaction with its coordinator before appending its first
+    /// batch.
+    package var verifiesPartitions: Bool {
+        let key = "transaction.partition.verification.enable"
+        let configuration = context.node.configuration
+        return context.view.image.brokerSetting(key, of: configuration.nodeId).map { isTrue($0) }
+            ?? configuration.bool(key)
+    }
+
+    /// Asks the coordinator of a transaction whether partitions belong to it, or adds them. `completion` receives the
+    /// result of each partition.
+    package func addOrVerify(
+        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity, isNewProtocol: Bool,
+        completion: @escaping ([TopicPartition: ErrorCode]) -> Void
+    ) {
+        let completeAll = { (code: ErrorCode) in
+            completion(Dictionary(partitions.map { ($0, code) }) { first, _ in first })
+        }
+        guard let coordinator = context.peers.coordinator(of: transactionalId, in: .transactions) else {
+            return completeAll(.coordinatorNotAvailable)
+        }
+        guard coordinator != context.node.nodeId else {
+            return addOrVerifyLocally(
+                partitions, in: transactionalId, producer: producer, isNewProtocol: isNewProtocol,
+                completion: completion)
+        }
+        let request = AddPartitionsToTxnRequest {
+            $0.transactions = [
+                AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction {
+                    $0.transactionalId = transactionalId
+                    $0.producerId = producer.id
+                    $0.producerEpoch = producer.epoch
+                    $0.verifyOnly = !isNewProtocol
+                    $0.topics = partitions.byTopic.map { topic, partitions in
+                        AddPartitionsToTxnRequest.AddPartitionsToTxnTopic {
+                            $0.name = topic
+                            $0.partitions = partitions
+                        }
+                    }
+                }
+            ]
+        }
+        context.peers.send(
+            coordinator, request: request, lane: .transactions, timeout: .seconds(10), requiresAllFields: true
+        ) { response in
+            guard let response, !response.errorCode.isError,
+                let transaction = response.resultsByTransaction.first
+            else { return completeAll(.coordinatorNotAvailable) }
+            let pairs = transaction.topicResults.flatMap { topic in
+                topic.resultsByPartition.map { (TopicPartition(topic.name, $0.partitionIndex), $0.partitionErrorCode) }
+            }
+            let results = Dictionary(pairs) { first, _ in first }
+            completion(
+                Dictionary(partitions.map { ($0, results[$0] ?? .coordinatorNotAvailable) }) { first, _ in first })
+        }
+    }
+
+    /// Asks a coordinator on this node whether partitions belong to a transaction, or adds them. `completion` receives
+    /// the result of each partition.
+    package func addOrVerifyLocally(
+        _ partitions: Set<TopicPartition>, in transactionalId: String, producer: ProducerIdentity, isNewProtocol: Bool,
+        completion: @escaping ([TopicPartition: ErrorCode]) -> Void
+    ) {
+        let completeAll = { (code: ErrorCode) in
+            completion(Dictionary(partitions.map { ($0, code) }) { first, _ in first })
+        }
+        guard !isNewProtocol else {
+            return add(partitions, to: transactionalId, producer: producer, clientVersion: 2, completion: completeAll)
+        }
+        submit(transactionalId) { core, token, _ in
+            core.verify(partitions, in: transactionalId, producer: producer, token: token)
+        } completion: { outcome in
+            switch outcome {
+            case .success(let results): completion(results)
+            case .failure(let error): completeAll(error.code)
+            }
+        }
+    }
+}
+
+extension TransactionSettings {
+    fileprivate init(_ node: NodeConfiguration) {
+        self.init()
+        timeoutMaxMs = Int32(clamping: node.int("transaction.max.timeout.ms"))
+        idExpiration = .milliseconds(Int64(node.int("transactional.id.expiration.ms")))
+        idExpirationCheckInterval = .milliseconds(
+            Int64(node.int("transaction.remove.expired.transaction.cleanup.interval.ms")))
+    }
+
+    /// Returns the settings with the values that can change while the node runs.
+    fileprivate func current(in view: ClusterView) -> TransactionSettings {
+        var settings = self
+        if let topic = view.topic(CoordinatorTopic.transactions.name) {
+            settings.maxRecordBytes = topic.configuration.maxMessageBytes
+        }
+        settings.version = view.image.features["transaction.version"] ?? 0
+        return settings
+    }
+}
+
+extension CoordinatorKind<TransactionCoordinator> {
+    fileprivate static func transactions(_ node: NodeConfiguration) -> CoordinatorKind {
+        let settings = TransactionSettings(node)
+        return CoordinatorKind(
+            topic: .transactions,
+            compression: .none,
+            maxBatchBytes: { settings.current(in: $0).maxRecordBytes },
+            commitTimeout: .milliseconds(Int64(node.int("offsets.commit.timeout.ms"))),
+            makeCore: { TransactionCoordinator(settings.current(in: $0)) },
+            updateView: { core, view, _ in
+                core.settings = settings.current(in: view)
+                return TransactionResult()
+            })
+    }
+}

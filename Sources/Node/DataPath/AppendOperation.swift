@@ -1,0 +1,288 @@
+// The protocol-independent part of a produce request: validates one record batch per partition and queues it for
+// appending. The operation finishes when every partition has a result or the timeout expires.
+
+import Basics
+package import Bytes
+import ClusterImage
+import Configuration
+import Environment
+package import Log
+import MetadataService
+package import Partitions
+package import Records
+package import ReplicaManagement
+import Synchronization
+
+/// Owner: the event loop of the client's connection.
+package final class AppendOperation {
+    /// One partition.
+    package struct Part {
+        /// Nil if there is no such topic.
+        package let topic: TopicView?
+        package let partition: Int32
+        /// Nil until it is known.
+        package fileprivate(set) var result: AppendOutcome?
+        /// The delayed records are being stored, which has its own timeout.
+        fileprivate var isDelaying = false
+
+        package init(topic: TopicView?, partition: Int32, result: AppendOutcome? = nil) {
+            self.topic = topic
+            self.partition = partition
+            self.result = result
+        }
+    }
+
+    /// Verifies that a transactional batch may be appended, and determines its origin. Calls back once, possibly
+    /// synchronously.
+    package typealias TransactionCheck = (
+        AppendOperation, BatchHeader, Partition, @escaping (Result<AppendOrigin, any Error>) -> Void
+    ) -> Void
+
+    private let context: LoopContext
+    private let caller: any Caller
+    /// -1 waits for the in-sync replicas; 1 and 0 only for the leader.
+    package let acks: Int16
+    private let timeoutMs: Int32
+    private let allowsZstd: Bool
+    private let checkTransaction: TransactionCheck
+    private let finish: (AppendOperation) -> Void
+    /// In the order of the calls of `append` and `refuse`.
+    package private(set) var parts: [Part] = []
+    /// Parts without a result, including those that are not added yet.
+    private var remaining: Int
+    private var timer: TimerToken?
+    /// The batches whose delayed records are stored, by part.
+    private var admitted: [Int: BatchHeader]?
+    /// Bytes that this operation may still decompress on the event loop.
+    private var inlineDecompressionBudget = ProduceBatchValidator.maxInlineBytes
+    /// How long to throttle the client because a disk is filling up.
+    package private(set) var throttleTime: Duration = .zero
+
+    /// An operation for `count` partitions, at least one. `finish` runs when all have a result.
+    package init(
+        _ context: LoopContext, for caller: any Caller, count: Int, acks: Int16, timeoutMs: Int32, allowsZstd: Bool,
+        checkTransaction: @escaping TransactionCheck, finish: @escaping (AppendOperation) -> Void
+    ) {
+        precondition(count > 0, "the last result finishes an operation")
+        self.context = context
+        self.caller = caller
+        self.acks = acks
+        self.timeoutMs = timeoutMs
+        self.allowsZstd = allowsZstd
+        self.checkTransaction = checkTransaction
+        self.finish = finish
+        remaining = count
+        parts.reserveCapacity(count)
+    }
+
+    /// Validates the batch of the next partition, then queues it.
+    package func append(_ bytes: ByteSlice?, to index: Int32, of topic: TopicView?) {
+        let checked = topic.map {
+            CheckedBatch(
+                bytes, for: index, of: $0, allowsZstd: allowsZstd, budget: &inlineDecompressionBudget, context: context)
+        }
+        append(checked ?? .failed(.partition(.unknownTopic)), to: index, of: topic)
+    }
+
+    /// Appends an already checked batch to the next partition. Expensive validation runs on the thread pool.
+    package func append(_ checked: CheckedBatch, to index: Int32, of topic: TopicView?) {
+        let part = parts.count
+        parts.append(Part(topic: topic, partition: index))
+        switch checked {
+        case .valid(let batch, let replica): append(batch, replica: replica, part: part)
+        case .failed(let failure): fail(part, failure: failure)
+        case .deferred(let bytes, let validator, let replica):
+            caller.runOnPoolInOrder({ Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) {
+                result in
+                switch result {
+                case .success(let batch): self.append(batch, replica: replica, part: part)
+                case .failure(let error): self.fail(part, error: error, replica: replica)
+                }
+            }
+        }
+    }
+
+    /// Appends delayed records that are now due.
+    package func append(due bytes: ByteSlice, to replica: Partition, of topic: TopicView) {
+        let part = parts.count
+        parts.append(Part(topic: topic, partition: replica.id.partition))
+        var validator = ProduceBatchValidator(
+            topic, partition: replica.id.partition, allowsZstd: true, now: context.node.wallClock)
+        validator.isFromDelayLog = true
+        caller.runOnPool({ [validator] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) {
+            result in
+            switch result {
+            case .success(let batch): self.append(batch, from: .waitingLog, replica: replica, part: part)
+            case .failure(let error): self.fail(part, error: error, replica: replica)
+            }
+        }
+        startWaiting()
+    }
+
+    /// Fails the next partition with `reason`.
+    package func refuse(_ index: Int32, of topic: TopicView?, reason: any Error) {
+        parts.append(Part(topic: topic, partition: index))
+        fail(parts.count - 1, failure: .refused(reason))
+    }
+
+    /// Marks the request as waiting and starts its timeout.
+    package func startWaiting() {
+        guard remaining > 0, timer == nil else { return }
+        caller.markWaiting()
+        timer = context.loop.schedule(at: context.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { [weak self] in
+            guard let self else { return }
+            timer = nil
+            for part in parts.indices where !parts[part].isDelaying { fail(part, failure: .timedOut) }
+        }
+    }
+
+    private func append(_ batch: RecordBatch, replica: Partition, part: Int) {
+        guard !batch.hasDelay else { return split(batch, replica: replica, part: part) }
+        guard batch.header.isTransactional else {
+            return append(batch, from: .producer(), replica: replica, part: part)
+        }
+        checkTransaction(self, batch.header, replica) { [self] result in
+            // The operation may have timed out meanwhile.
+            guard parts[part].result == nil else { return }
+            switch result {
+            case .success(let origin): append(batch, from: origin, replica: replica, part: part)
+            case .failure(let reason): fail(part, failure: .refused(reason))
+            }
+        }
+    }
+
+    private func append(_ batch: RecordBatch, from origin: AppendOrigin, replica: Partition, part: Int) {
+        throttleTime = max(throttleTime, replica.directory.throttleProducer())
+        if batch.hasTtl, !replica.hasSeenTtl.exchange(true, ordering: .relaxed) {
+            context.onQueueChange(replica.topicId)
+        }
+        let loop = context.loop
+        let operation = Confined(self, to: loop)
+        let appendTime = batch.appendTime
+        var request = AppendRequest(batch, acks: acks, from: origin) { progress in
+            if loop.isInside { return operation.value.handleProgress(progress, part: part, appendTime: appendTime) }
+            loop.post { operation.value.handleProgress(progress, part: part, appendTime: appendTime) }
+        }
+        request.isAdmitted = admitted?[part] != nil
+        replica.append(request, on: loop)
+    }
+
+    // MARK: Delayed records
+
+    /// Commits a batch's delayed records to their delay logs before appending the rest, so a retry that is reported as
+    /// a duplicate has lost nothing. The client's later batches wait meanwhile.
+    @inline(never)
+    private func split(_ batch: RecordBatch, replica: Partition, part: Int) {
+        // The operation may have timed out while the pool validated.
+        guard let topic = parts[part].topic, parts[part].result == nil else { return }
+        parts[part].isDelaying = true
+        let split = DelaySplit(
+            batch: batch, configuration: topic.configuration, now: context.node.wallClock,
+            guardedNow: context.replicas.local.maintenance.time(),
+            maxDelay: Int64(context.node.configuration.int("martlet.delay.max.ms")), memory: context.delayedBatchMemory)
+        caller.runOnPoolInOrder(split.run) { [self] result in
+            switch result {
+            case .failure(let error): fail(part, error: error, replica: replica)
+            case .success(nil): failDelay(of: batch, part: part)
+            case .success(var found?) where found.delayed.isEmpty:
+                found.rest.hasDelay = false
+                append(rest: found.rest, replica: replica, part: part)
+            case .success(let found?): dryRun(found, replica: replica, part: part)
+            }
+        }
+    }
+
+    /// Dry-run the append, so a rejected or duplicate batch schedules no delayed records.
+    private func dryRun(_ found: DelaySplit.Parts, replica: Partition, part: Int) {
+        if let gap = context.node.featureGaps[.delaysAndIds] {
+            guard gap.isCertain else { return failDelay(of: found.rest, part: part) }
+            return fail(
+                part,
+                error: InvalidBatchError(
+                    kind: .invalid, message: "No record can be delayed until \(gap.enablingCondition)."),
+                replica: replica)
+        }
+        let resume = Confined(
+            { [self] (result: AppendResult?) in
+                switch result {
+                case nil: storeDelayedRecords(found, replica: replica, part: part)
+                case .rejected(let error):
+                    if error != .outOfOrderSequence { awaitRetry(of: found.rest.header, part: part) }
+                    fail(part, failure: .log(error))
+                case .appended, .duplicate: append(rest: found.rest, replica: replica, part: part)
+                }
+                caller.resumeConnection()
+            }, to: context.loop)
+        caller.pauseConnection()
+        replica.dryRunAppend(found.rest, acks: acks, on: context.loop) { result in
+            resume.confinement.post { resume.value(result) }
+        }
+    }
+
+    private func storeDelayedRecords(_ found: DelaySplit.Parts, replica: Partition, part: Int) {
+        let target = DelayTarget(replica.topicId, partition: replica.id.partition)
+        let timeout = min(max(timeoutMs, 1000), 30_000)
+        var remaining = found.delayed.count
+        var areStored = true
+        if found.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
+        caller.pauseConnection()
+        caller.markWaiting()
+        for records in found.delayed {
+            let delayedBatch = DelayedBatch(
+                records, for: target, metadataOffset: context.view.endOffset, sentAt: found.sentAt)
+            context.storeDelayed(delayedBatch, .milliseconds(timeout)) { [self] in
+                remaining -= 1
+                areStored = areStored && $0
+                guard remaining == 0 else { return }
+                if areStored { admitted = (admitted ?? [:]).merging([part: found.rest.header]) { $1 } }
+                areStored
+                    ? append(rest: found.rest, replica: replica, part: part) : failDelay(of: found.rest, part: part)
+                caller.resumeConnection()
+            }
+        }
+    }
+
+    private func append(rest: RecordBatch, replica: Partition, part: Int) {
+        parts[part].isDelaying = false
+        append(rest, replica: replica, part: part)
+    }
+
+    private func awaitRetry(of header: BatchHeader, part: Int) {
+        parts[part].topic?.replicas[parts[part].partition]?.awaitRetry(of: header, at: context.loop.now)
+    }
+
+    private func failDelay(of batch: RecordBatch, part: Int) {
+        awaitRetry(of: batch.header, part: part)
+        let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0
+        if wasFirst { caller.pauseConnection() }
+        fail(part, failure: .notDelayed(wasFirst: wasFirst))
+    }
+
+    // MARK: Results
+
+    private func handleProgress(_ progress: AppendProgress, part: Int, appendTime: Timestamp) {
+        switch progress {
+        case .parked: startWaiting()
+        case .done(let result):
+            if case .rejected = result, let header = admitted?[part] { awaitRetry(of: header, part: part) }
+            complete(part, result: AppendOutcome(result, appendTime: appendTime))
+        }
+    }
+
+    private func fail(_ part: Int, error: InvalidBatchError, replica: Partition) {
+        fail(part, failure: AppendFailure(error, replica: replica))
+    }
+
+    private func fail(_ part: Int, failure: AppendFailure) { complete(part, result: .failed(failure)) }
+
+    /// Records a part's first result, and finishes the operation after the last part.
+    private func complete(_ part: Int, result: AppendOutcome) {
+        guard parts[part].result == nil else { return }
+        if case .failed = result { parts[part].topic?.replicas[parts[part].partition]?.traffic.failedAppend() }
+        parts[part].result = result
+        remaining -= 1
+        guard remaining == 0 else { return }
+        if let timer { context.loop.cancel(timer) }
+        finish(self)
+    }
+}

@@ -1,0 +1,194 @@
+// Implements ListOffsets: finds the first or last offset, or the offset for a timestamp, in several partitions. The
+// search starts on the event loop, and moves to the thread pool if data is on disk or compressed, or if many partitions
+// must be read.
+
+package import Basics
+package import Bytes
+package import Environment
+import KafkaConnection
+import Log
+import MetadataService
+import Partitions
+package import ReplicaManagement
+
+package struct OffsetSearch: Sendable {
+    package enum Target: Hashable, Sendable {
+        case start
+        /// The first offset on local disk.
+        case localStart
+        /// The offset after the last record that the client may read.
+        case end
+        /// The first record with this time or a later one.
+        case time(Timestamp)
+        /// The record with the greatest timestamp (KIP-734).
+        case maxTimestamp
+        /// The last contiguously uploaded offset (KIP-1005), and the one after it (KIP-1023).
+        case lastUploaded, firstPending
+        /// Starts the upload of all records. The result is not an offset, but the number of records that remain.
+        case flushToBucket
+        /// Where a follower restarts when its next records exist only in remote storage: the first segment, or the one
+        /// with `firstPending`.
+        case beginning(skipsUploaded: Bool)
+        /// Only checks the partition for errors.
+        case nothing
+    }
+
+    /// All fields are negative if there is no such record.
+    package struct Found: Sendable {
+        package var offset = Offset.none
+        package var time = Timestamp.none
+        package var epoch = LeaderEpoch.none
+        /// An encoded `LogBeginning`.
+        package var beginning = ByteSlice.empty
+    }
+
+    private struct Part: Sendable {
+        var replica: Partition
+        var target: Target
+        /// The epoch in which this node leads; nil if the client has asked any replica.
+        var epoch: LeaderEpoch?
+        /// A new leader cannot know yet whether the records of earlier epochs are committed. Its high watermark could
+        /// be lower than the one that clients have seen (KIP-207).
+        var knowsHighWatermark = true
+
+        var readsRecords: Bool {
+            ![.start, .localStart, .end, .lastUploaded, .firstPending, .flushToBucket, .nothing].contains(target)
+        }
+    }
+
+    /// The most log searches that one request may run on the event loop.
+    private static let maxInlineSearches = 16
+
+    private var parts: [Result<Part, PartitionError>] = []
+    private let limit: PartitionReader.Limit
+    private let logger: Logger
+
+    package init(limit: PartitionReader.Limit, context: LoopContext) {
+        self.limit = limit
+        logger = context.logger
+    }
+
+    /// Adds a partition that this node must lead in `epoch`; with nil any replica will do.
+    package mutating func add(
+        _ target: Target, in index: Int32, of topic: TopicView?, epoch: LeaderEpoch?, context: LoopContext
+    ) {
+        parts.append(
+            Result { () throws(PartitionError) in
+                let replica = try context.replica(index, of: topic)
+                guard let epoch else {
+                    guard !context.replicas.local.isRefilled(replica.id) else { throw .storage }
+                    return Part(replica: replica, target: target)
+                }
+                let leader = try replica.leader(knownIn: epoch)
+                let isCurrent = replica.highWatermark >= leader.epochStart
+                return Part(replica: replica, target: target, epoch: leader.epoch, knowsHighWatermark: isCurrent)
+            })
+    }
+
+    /// `completion` gets one result for each partition, in their order. Searches that wait for the bucket are repeated
+    /// until `deadline`.
+    package func run(
+        for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
+        completion: @escaping ([Result<Found, PartitionError>]) -> Void
+    ) {
+        var deadline = deadline
+        var backoff = Backoff(from: .milliseconds(10), to: .milliseconds(200))
+        func finish(_ results: [Result<Found, PartitionError>]) {
+            let late = results.indices.filter { if case .failure(.bucketIsLate) = results[$0] { true } else { false } }
+            guard !late.isEmpty, loop.now < deadline, caller.canRespond else { return completion(results) }
+            caller.park { _ in deadline = loop.now }
+            var rest = self
+            rest.parts = late.map { parts[$0] }
+            _ = loop.schedule(at: loop.now + backoff.next()) {
+                rest.run(for: caller) { found in
+                    var all = results
+                    for (index, result) in zip(late, found) { all[index] = result }
+                    finish(all)
+                }
+            }
+        }
+        run(for: caller, completion: finish)
+    }
+
+    private func run(for caller: any Caller, completion: @escaping ([Result<Found, PartitionError>]) -> Void) {
+        let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
+        if searchCount <= OffsetSearch.maxInlineSearches, let results = run(.memoryOnly) { return completion(results) }
+        caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, completion: completion)
+    }
+
+    /// Returns nil if data is not in memory and `access` does not allow blocking.
+    private func run(_ access: DiskAccess) -> [Result<Found, PartitionError>]? {
+        var results: [Result<Found, PartitionError>] = []
+        for part in parts {
+            switch part {
+            case .failure(let error): results.append(.failure(error))
+            case .success(let part):
+                guard let result = result(of: part, access: access) else { return nil }
+                results.append(result)
+            }
+        }
+        return results
+    }
+
+    private func result(of part: Part, access: DiskAccess) -> Result<Found, PartitionError>? {
+        do {
+            if case .beginning(let skipsUploaded) = part.target {
+                guard access == .mayBlock else { return nil }
+                let beginning = try part.replica.log.beginning(near: skipsUploaded ? part.replica.uploadedEnd : .zero)
+                return .success(Found(offset: beginning.offset, beginning: beginning.encoded))
+            }
+            let found = try find(part.target, replica: part.replica, access: access)
+            let dependsOnHighWatermark = part.target == .end || (part.readsRecords && found == nil)
+            if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd {
+                return .failure(.highWatermarkUnknown)
+            }
+            guard let found else { return .success(Found()) }
+            let epoch = (part.target == .end ? part.epoch : nil) ?? part.replica.log.epochs.epoch(at: found.offset)
+            return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
+        } catch .file(let error) where error.kind == .wouldBlock {
+            return nil
+        } catch .inBucket {
+            return .failure(.bucketIsLate)
+        } catch {
+            logger.error(
+                "log", message: "cannot search the log for an offset",
+                fields: [("partition", "\(part.replica.id)"), ("reason", "\(error)")])
+            return .failure(PartitionError(error))
+        }
+    }
+
+    private func find(_ target: Target, replica: Partition, access: DiskAccess) throws(StorageError)
+        -> TimestampedOffset?
+    {
+        let end =
+            limit == .logEnd
+            ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
+        switch target {
+        case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
+        case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.localStartOffset)
+        case .end: return TimestampedOffset(timestamp: .none, offset: end)
+        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, wait: access)
+        case .maxTimestamp: return try replica.log.maxTimestamp(limit: end, wait: access)
+        case .lastUploaded:
+            let end = replica.uploadedEnd
+            return end > replica.log.startOffset ? TimestampedOffset(timestamp: .none, offset: end + -1) : nil
+        case .flushToBucket:
+            let target = replica.log.remote?.flush(upTo: replica.lastStableOffset) ?? replica.lastStableOffset
+            return TimestampedOffset(
+                timestamp: .none, offset: Offset(max(0, target - max(replica.uploadedEnd, replica.log.startOffset))))
+        case .firstPending:
+            let end = replica.uploadedEnd
+            let isKnown = replica.log.configuration.remoteId != nil && end >= replica.log.localStartOffset
+            return isKnown ? TimestampedOffset(timestamp: .none, offset: end) : nil
+        case .beginning, .nothing: return nil
+        }
+    }
+}
+
+extension Partition {
+    /// The first offset of the log that is not known to be in the bucket.
+    fileprivate var uploadedEnd: Offset {
+        let start = log.startOffset
+        return log.remote?.uploadedEnd(from: start) ?? start
+    }
+}

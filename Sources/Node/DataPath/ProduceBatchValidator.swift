@@ -1,0 +1,328 @@
+// Validates a produced record batch and applies the topic's timestamp type and compression.
+//
+// The checks run in Kafka's order, which determines the error for a batch with several faults: a single v2 batch with
+// an allowed codec, base offset, size, CRC, header, records.
+
+package import Basics
+package import Bytes
+import ClusterImage
+import Configuration
+import MetadataService
+package import Partitions
+package import Records
+package import ReplicaManagement
+
+/// Why a batch is rejected.
+package struct InvalidBatchError: Error {
+    package enum Kind: Sendable {
+        /// The batch, or a record in it, breaks a rule.
+        case invalid
+        /// Its length, its format or its checksum is wrong.
+        case corrupt
+        case timestamp
+        case tooLarge
+        case largerThanSegment
+        /// The client may not use the codec.
+        case codecNotAllowed
+        /// The codec is unknown, or fails.
+        case codec
+    }
+
+    /// A record that breaks a rule.
+    package struct Fault: Sendable {
+        /// The position of the record in the batch.
+        package var index: Int32
+        package var message: String
+    }
+
+    package var kind: Kind
+    package var message: String?
+    package var faults: [Fault] = []
+    /// Whether the response includes the log start offset. Kafka includes it for log errors but not for earlier checks.
+    package var includesLogStart = false
+}
+
+/// The result of validating a batch inline on the event loop.
+package enum CheckedBatch {
+    case valid(RecordBatch, Partition)
+    /// Too expensive for the event loop; validate it on the thread pool.
+    indirect case deferred(ByteSlice?, ProduceBatchValidator, Partition)
+    indirect case failed(AppendFailure)
+
+    /// `budget` is what the request has left of `ProduceBatchValidator.maxInlineBytes`.
+    package init(
+        _ bytes: ByteSlice?, for index: Int32, of topic: TopicView, allowsZstd: Bool, budget: inout Int,
+        context: LoopContext
+    ) {
+        guard !TopicName.isInternal(topic.name) else {
+            self = .failed(.partition(topic.image.partitions[index] == nil ? .unknownPartition : .internalTopic))
+            return
+        }
+        let replica: Partition
+        do throws(PartitionError) {
+            replica = try context.replica(index, of: topic)
+        } catch {
+            self = .failed(.partition(error))
+            return
+        }
+        let validator = ProduceBatchValidator(
+            topic, partition: index, allowsZstd: allowsZstd, now: context.node.wallClock)
+        do throws(InvalidBatchError) {
+            if let batch = try validator.validateInline(bytes, budget: &budget) {
+                self = .valid(batch, replica)
+            } else {
+                self = .deferred(bytes, validator, replica)
+            }
+        } catch {
+            self = .failed(AppendFailure(error, replica: replica))
+        }
+    }
+}
+
+/// Validates batches for one partition. Any thread may call.
+package struct ProduceBatchValidator {
+    /// Lower bound of `expansionLimit`.
+    static let minExpansion = 128 << 20
+
+    private let topic: TopicView
+    private let index: Int32
+    private let allowsZstd: Bool
+    private let now: Timestamp
+    /// The records come from a delay log. They were accepted when produced, so no limit applies now.
+    var isFromDelayLog = false
+
+    package init(_ topic: TopicView, partition: Int32, allowsZstd: Bool, now: Timestamp) {
+        self.topic = topic
+        index = partition
+        self.allowsZstd = allowsZstd
+        self.now = now
+    }
+
+    private var partition: TopicPartition { TopicPartition(topic.name, index) }
+
+    /// Bytes that a batch may have after decompression, since a few kilobytes can expand to gigabytes. Topics with
+    /// large batches allow four times their size.
+    private var expansionLimit: Int { max(ProduceBatchValidator.minExpansion, 4 * topic.configuration.maxMessageBytes) }
+
+    /// Compressing or decompressing a batch of this size would block the event loop too long.
+    private static let offloadThresholdBytes = 128 << 10
+
+    /// Bytes that one request may compress or decompress on the event loop, about 20 ms of work.
+    package static let maxInlineBytes = 4 << 20
+
+    /// The inline decompression limit for a batch of `count` bytes.
+    private static func inlineExpansionLimit(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
+
+    /// Validates on the event loop and returns the batch to store. Returns nil if that is too expensive; call
+    /// `validate` on the thread pool instead. `budget` is the request's remaining share of `maxInlineBytes`.
+    package func validateInline(_ records: ByteSlice?, budget: inout Int) throws(InvalidBatchError) -> RecordBatch? {
+        let batch = try singleBatch(records)
+        guard batch.header.compressionId != 0 || target(batch.header) != nil else {
+            return try validate(batch, limit: nil)?.batch
+        }
+        guard batch.bytes.count < ProduceBatchValidator.offloadThresholdBytes, budget > 0 else { return nil }
+        let limit = ProduceBatchValidator.inlineExpansionLimit(batch.bytes.count)
+        // Charge the full limit first, because a failing batch may have used all of it.
+        budget -= limit
+        guard let found = try validate(batch, limit: limit) else { return nil }
+        budget += limit - found.expandedCount
+        return found.batch
+    }
+
+    /// Returns the batch as the log stores it.
+    package func validate(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
+        guard let found = try validate(try singleBatch(records), limit: nil) else {
+            preconditionFailure("only a brief validation ends early")
+        }
+        return found.batch
+    }
+
+    /// The codec to recompress with, or nil if the batch already uses it.
+    private func target(_ header: BatchHeader) -> CompressionType? {
+        guard let codec = topic.configuration.compression.codec, codec.rawValue != header.compressionId else {
+            return nil
+        }
+        return codec
+    }
+
+    /// With a decompression `limit`, returns nil if the batch is too expensive to validate inline.
+    private func validate(
+        _ batch: consuming RecordBatch, limit: Int?
+    ) throws(InvalidBatchError) -> (batch: RecordBatch, expandedCount: Int)? {
+        var batch = consume batch
+        let isInline = limit != nil
+        if batch.header.baseOffset != .zero {
+            throw InvalidBatchError(
+                kind: .invalid,
+                message: "The baseOffset of the record batch in the append to \(partition)"
+                    + " should be 0, but it is \(batch.header.baseOffset)", includesLogStart: true)
+        }
+        try checkSize(batch.bytes.count)
+        var rules = rules
+        if let limit { rules.expansionLimit = min(rules.expansionLimit, limit) }
+        let found: ValidatedBatch
+        do throws(BatchError) {
+            found = try batch.validate(rules)
+        } catch {
+            if isInline, case .unreadable(.compression(.tooLarge)) = error { return nil }
+            throw makeError(for: error)
+        }
+        try checkTimeType(batch.header)
+        if let target = target(batch.header) {
+            if isInline, found.expandedCount >= ProduceBatchValidator.offloadThresholdBytes { return nil }
+            batch = try recompressed(batch, target: target)
+            try checkSize(batch.bytes.count)
+        }
+        if topic.configuration.usesLogAppendTime {
+            batch.stampAppendTime(now)
+        } else {
+            batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
+        }
+        batch.hasTtl = found.hasTtl
+        batch.hasDelay = found.hasDelay
+        return (batch, found.expandedCount)
+    }
+
+    // MARK: Format
+
+    /// Returns the only batch of the request for the partition.
+    private func singleBatch(_ records: ByteSlice?) throws(InvalidBatchError) -> RecordBatch {
+        guard let bytes = records, bytes.count >= BatchHeader.logOverhead else {
+            throw InvalidBatchError(kind: .invalid)
+        }
+        let length = bytes.load(Int32.self, at: 8)
+        guard length >= 14 else {
+            throw InvalidBatchError(
+                kind: .corrupt, message: "Record size \(length) is less than the minimum record overhead (14)")
+        }
+        guard bytes.count > 16 else { throw InvalidBatchError(kind: .invalid) }
+        let magic = bytes.load(Int8.self, at: 16)
+        guard (0...BatchHeader.currentMagic).contains(magic) else {
+            throw InvalidBatchError(kind: .corrupt, message: "Invalid magic found in record: \(magic)")
+        }
+        guard magic == BatchHeader.currentMagic, let batch = RecordBatch(bytes), batch.bytes.count == bytes.count else {
+            throw InvalidBatchError(kind: .invalid)
+        }
+        guard let type = CompressionType(rawValue: batch.header.compressionId) else {
+            throw InvalidBatchError(kind: .codec)
+        }
+        guard type != .zstd || allowsZstd else {
+            throw InvalidBatchError(kind: .codecNotAllowed)
+        }
+        return batch
+    }
+
+    private func checkSize(_ count: Int) throws(InvalidBatchError) {
+        if count > topic.configuration.maxMessageBytes, !isFromDelayLog { throw InvalidBatchError(kind: .tooLarge) }
+        if count > topic.configuration.segmentBytes, !isFromDelayLog {
+            throw InvalidBatchError(kind: .largerThanSegment)
+        }
+    }
+
+    /// Rejects batches with the timestamp type LogAppendTime where Kafka does: the topic decides the type.
+    private func checkTimeType(_ header: BatchHeader) throws(InvalidBatchError) {
+        guard header.isLogAppendTime, topic.configuration.usesLogAppendTime || header.maxTimestamp == .none else {
+            return
+        }
+        let count = min(header.recordCount, Int32(clamping: RecordBatch.maxFaults))
+        throw InvalidBatchError(
+            kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
+            faults: (0..<count).map {
+                InvalidBatchError.Fault(
+                    index: $0,
+                    message:
+                        "Invalid timestamp type in message. Producer should not set timestamp type to LogAppendTime.")
+            }, includesLogStart: true)
+    }
+
+    // MARK: Content
+
+    private var rules: BatchRules {
+        var rules = BatchRules()
+        guard !isFromDelayLog else { return rules }
+        rules.requiresKeys = topic.configuration.isCompacted
+        rules.expansionLimit = expansionLimit
+        if !topic.configuration.usesLogAppendTime {
+            // The default `message.timestamp.before.max.ms` gives a very negative lower bound, which still applies.
+            let low = now.milliseconds.subtractingReportingOverflow(topic.configuration.maxTimestampBefore)
+            let high = now.milliseconds.addingReportingOverflow(topic.configuration.maxTimestampAfter)
+            rules.timestamps = (low.overflow ? .min : low.partialValue)...(high.overflow ? .max : high.partialValue)
+        }
+        return rules
+    }
+
+    private func makeError(for fault: BatchError) -> InvalidBatchError {
+        switch fault {
+        case .unsupportedMagic(let magic):
+            InvalidBatchError(kind: .corrupt, message: "Invalid magic found in record: \(magic)")
+        case .wrongChecksum: InvalidBatchError(kind: .corrupt)
+        case .invalidHeader(let reason): InvalidBatchError(kind: .invalid, message: reason, includesLogStart: true)
+        case .unreadable(.compression(.tooLarge(let limit))):
+            InvalidBatchError(
+                kind: .invalid, message: "The batch has more than \(limit) bytes after decompression.",
+                includesLogStart: true)
+        case .unreadable(.compression), .unreadable(.unknownCompression):
+            InvalidBatchError(kind: .codec, includesLogStart: true)
+        case .unreadable(let error): InvalidBatchError(kind: .invalid, message: "\(error)", includesLogStart: true)
+        case .invalidRecords(let faults, let count): makeError(for: faults, count: count)
+        }
+    }
+
+    /// Builds the batch error with per-record errors (KIP-467). A bad timestamp takes precedence over a missing key.
+    private func makeError(for faults: [InvalidRecord], count: Int) -> InvalidBatchError {
+        let isTime = faults.contains { fault in
+            if case .timestampOutOfRange = fault.kind { true } else { false }
+        }
+        let named = faults.map { InvalidBatchError.Fault(index: $0.batchIndex, message: $0.message(partition)) }
+        guard !isTime else {
+            return InvalidBatchError(
+                kind: .timestamp, message: "One or more records have been rejected due to invalid timestamp",
+                faults: named, includesLogStart: true)
+        }
+        let first = faults.prefix(3).map {
+            "RecordError(batchIndex=\($0.batchIndex), message='\($0.message(partition))')"
+        }
+        return InvalidBatchError(
+            kind: .invalid,
+            message: "One or more records have been rejected due to \(count) record errors in"
+                + " total, and only showing the first three errors at most: [\(first.joined(separator: ", "))]",
+            faults: named, includesLogStart: true)
+    }
+
+    // MARK: Recompression
+
+    private func recompressed(
+        _ batch: RecordBatch, target: CompressionType
+    ) throws(InvalidBatchError) -> RecordBatch {
+        do {
+            let bytes = try batch.recompressed(target, level: level(target), expansionLimit: expansionLimit)
+            guard let made = RecordBatch(bytes) else { throw InvalidBatchError(kind: .codec) }
+            return made
+        } catch {
+            throw InvalidBatchError(kind: .codec, message: "\(error)", includesLogStart: true)
+        }
+    }
+
+    private func level(_ target: CompressionType) -> Int? {
+        switch target {
+        case .gzip: topic.configuration.gzipLevel < 0 ? nil : topic.configuration.gzipLevel
+        case .lz4: topic.configuration.lz4Level
+        case .zstd: topic.configuration.zstdLevel
+        case .none, .snappy: nil
+        }
+    }
+}
+
+extension TopicConfiguration.Compression {
+    /// The codec that the log uses; nil keeps the producer's.
+    fileprivate var codec: CompressionType? {
+        switch self {
+        case .producer: nil
+        case .uncompressed: CompressionType.none
+        case .gzip: .gzip
+        case .snappy: .snappy
+        case .lz4: .lz4
+        case .zstd: .zstd
+        }
+    }
+}

@@ -1,0 +1,79 @@
+// Applies the configured connection limits and per-address quotas to new connections, using `ConnectionGate`.
+
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import MetadataService
+import Quotas
+import ReplicaManagement
+import Synchronization
+
+extension Listeners {
+    /// Decides whether to admit a connection. An admitted one must be released when it closes.
+    func admitConnection(from host: String, on listener: ListenerDescriptor, at now: Instant) -> ConnectionGate.Verdict
+    {
+        let limits = ConnectionLimits(
+            maxCount: replicas.dynamicInt("max.connections"),
+            maxListenerCount: limit("max.connections", of: listener.name),
+            maxHostCount: maxConnections(of: host), rate: rate(replicas.dynamicInt("max.connection.creation.rate")),
+            listenerRate: rate(limit("max.connection.creation.rate", of: listener.name)),
+            hostRate: replicas.image.quotas.connectionRate(of: host),
+            isForNodes: listener.isForNodes)
+        return connectionGate.withLock { $0.admit(from: host, on: listener.name, limits: limits, at: now) }
+    }
+
+    /// The value of `key` for one listener, or for the node.
+    private func limit(_ key: String, of listener: String) -> Int {
+        guard let specific = node.configuration.value(key, for: listener), specific.name != key else {
+            return replicas.dynamicInt(key)
+        }
+        return parseInteger(specific.value) ?? .max
+    }
+
+    /// `Int32.max` means unlimited.
+    private func rate(_ limit: Int) -> Double? { limit < Int(Int32.max) ? Double(limit) : nil }
+
+    /// Returns the connection limit of one address: its own, else the limit for every address.
+    private func maxConnections(of host: String) -> Int {
+        let specific = replicas.setting(ClientLimits.settingName).flatMap { clientLimits.limit(of: host, setting: $0) }
+        return specific ?? replicas.dynamicInt("max.connections.per.ip")
+    }
+
+    /// Whether the process may open files for another client; if not, logs it.
+    func hasFilesForClients() -> Bool {
+        guard let files = node.environment.fileSystem.openFiles, !files.hasCapacityForClients else { return true }
+        node.logger.warning(
+            "connection",
+            message:
+                "refused a connection: the process has nearly all files open that the system allows; raise the limit (ulimit -n, LimitNOFILE)",
+            fields: [("open", "\(files.count)"), ("limit", "\(files.limit)")], atMostEvery: .seconds(60))
+        return false
+    }
+
+    /// Logs a connection that is closed since it is beyond a limit.
+    func logExcess(of host: String, on listener: ListenerDescriptor, beyond limit: ConnectionGate.Limit) {
+        node.logger.warning(
+            "connection", message: "closed a new connection beyond \(limit.rawValue)",
+            fields: [("address", host), ("listener", listener.name)],
+            atMostEvery: .seconds(10))
+    }
+
+    /// Called when a throttled connection's delay ends.
+    func endConnectionDelay() { connectionGate.withLock { $0.endWait() } }
+
+    func releaseConnection(from host: String, on listener: ListenerDescriptor) {
+        connectionGate.withLock { $0.release(host: host, listener: listener.name) }
+    }
+
+    /// Closes the longest-idle client connection on the first event loop, starting at `index`, that has one.
+    func evictIdleConnection(from index: Int, loopsLeft: Int? = nil) {
+        let all = loops.all
+        let loopsLeft = loopsLeft ?? all.count
+        guard loopsLeft > 0 else { return }
+        let next = all[index % all.count]
+        next.confinement.post {
+            if !next.value.closeIdlest() { self.evictIdleConnection(from: index + 1, loopsLeft: loopsLeft - 1) }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+// Opens a node's listeners for all protocols, and hands each new connection to its event loop once the node is serving.
+
+import Basics
+package import Configuration
+package import Environment
+package import MetadataService
+package import Quotas
+package import ReplicaManagement
+import Synchronization
+
+/// A listener's name, expected peers and protocol.
+package final class ListenerDescriptor: Sendable {
+    package enum Peers: Sendable {
+        case clients
+        /// Inter-broker traffic only.
+        case brokers
+        /// Served first during startup.
+        case controllers
+    }
+
+    package let name: String
+    let peers: Peers
+    /// Whether `connections.max.idle.ms` applies. False for protocols whose clients wait without sending.
+    let closesIdleConnections: Bool
+    /// Creates a connection's protocol handler, on its event loop.
+    let makeSession: @Sendable (Connection) -> any Session
+
+    package init(
+        _ name: String, for peers: Peers, closesIdleConnections: Bool,
+        makeSession: @escaping @Sendable (Connection) -> any Session
+    ) {
+        self.name = name
+        self.peers = peers
+        self.closesIdleConnections = closesIdleConnections
+        self.makeSession = makeSession
+    }
+
+    var isForNodes: Bool { peers != .clients }
+}
+
+/// Thread-safe.
+package final class Listeners: Sendable {
+    /// Time between two calls of `closeIdle`.
+    package static let idleCheckInterval: Duration = .seconds(10)
+
+    let node: NodeContext
+    let replicas: ReplicaService
+    let loops: PerLoop<LoopConnections>
+    let connectionGate: Mutex<ConnectionGate>
+    let clientLimits: ClientLimits
+    /// The senders with a message under way that is larger than a loop's budget.
+    private let hugeMessages = Mutex<Set<RequestMemory.Sender>>([])
+    private let state = Mutex(State())
+
+    private struct State: Sendable {
+        var sockets: [any ListeningSocket] = []
+        var ports: [OpenPort] = []
+        /// Connections that were accepted before the node serves them. They are not read yet.
+        var early: [(transport: Confined<any Transport>, listener: ListenerDescriptor)] = []
+        var servesAll = false
+        var servesControllers = false
+
+        func serves(_ listener: ListenerDescriptor) -> Bool {
+            servesAll || (servesControllers && listener.peers == .controllers)
+        }
+    }
+
+    package init(_ replicas: ReplicaService) {
+        self.replicas = replicas
+        node = replicas.node
+        loops = PerLoop(count: node.environment.loops.count)
+        connectionGate = Mutex(ConnectionGate(node.configuration.quotaWindow))
+        clientLimits = ClientLimits(
+            node.environment.network, pool: node.environment.background, clock: node.environment.clock,
+            logger: node.logger)
+    }
+
+    /// Whether clients are served.
+    package var isServing: Bool { state.withLock { $0.servesAll } }
+
+    /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
+    package func open(
+        _ descriptor: ListenerDescriptor, as service: OpenPort.Service, for listener: Listener,
+        at address: SocketAddress,
+        on network: any Network
+    ) throws(StartFailure) -> SocketAddress {
+        clientLimits.update(replicas.setting(ClientLimits.settingName) ?? "")
+        do throws(NetworkError) {
+            let socket = try network.listen(address) { self.accept($0, listener: descriptor) }
+            state.withLock { $0.sockets.append(socket) }
+            register(OpenPort(service, listener: listener, address: socket.address))
+            return socket.address
+        } catch {
+            throw .network("\(descriptor.name)://\(address.host):\(address.port)", error)
+        }
+    }
+
+    /// Every listening socket of the node.
+    package var openPorts: [OpenPort] { state.withLock { $0.ports } }
+
+    /// Adds a port to `openPorts`. Only the HTTP listeners, which open before the broker exists, call this directly.
+    package func register(_ port: OpenPort) { state.withLock { $0.ports.append(port) } }
+
+    private func accept(_ transport: any Transport, listener: ListenerDescriptor) {
+        let confined = Confined(transport, to: transport.loop)
+        let isServed = state.withLock { state in
+            if !state.serves(listener) { state.early.append((confined, listener)) }
+            return state.serves(listener)
+        }
+        if isServed { loops[transport.loop.index].value.accept(transport, listener: listener) }
+    }
+
+    /// Serves other controllers and, if `clients` is set, everybody.
+    package func serve(clients: Bool) {
+        let due = state.withLock { state in
+            (state.servesControllers, state.servesAll) = (true, state.servesAll || clients)
+            let early = state.early
+            state.early = early.filter { !state.serves($0.listener) }
+            return early.filter { state.serves($0.listener) }
+        }
+        for (transport, listener) in due {
+            transport.confinement.post { self.accept(transport.value, listener: listener) }
+        }
+    }
+
+    /// Closes connections without requests for `connections.max.idle.ms`, and those that send a message too slowly.
+    package func closeIdle() {
+        for loop in loops.all { loop.confinement.post { loop.value.closeIdle() } }
+    }
+
+    /// Accepts no further connection.
+    package func close() {
+        for socket in state.withLock({ $0.sockets }) { socket.close() }
+    }
+
+    /// Returns false if another huge message is being read. `LoopConnections.admitWaiting` is called when that one
+    /// ends.
+    func beginHugeMessage(from sender: RequestMemory.Sender) -> Bool {
+        hugeMessages.withLock { $0.insert(sender).inserted }
+    }
+
+    func endHugeMessage(from sender: RequestMemory.Sender) {
+        hugeMessages.withLock { _ = $0.remove(sender) }
+        for loop in loops.all { loop.confinement.post { loop.value.admitWaiting() } }
+    }
+}
+
+extension NodeConfiguration {
+    /// The measurement window for quotas.
+    package var quotaWindow: QuotaWindow {
+        QuotaWindow(count: int("quota.window.num"), length: .seconds(Int64(int("quota.window.size.seconds"))))
+    }
+
+    /// Returns the address that `listener` binds.
+    package func address(of listener: Listener) -> SocketAddress {
+        var address = SocketAddress(host: listener.host, port: listener.port)
+        address.isOnlyIPv6 = sharesPortWithIPv4(listener)
+        return address
+    }
+}

@@ -1,0 +1,169 @@
+// Computes consumer lag for the groups that this node coordinates, in records and as the age of the oldest uncommitted
+// record. `RemoteLogEnds` supplies end offsets for partitions with no local replica.
+
+import Basics
+import ClusterImage
+import Groups
+import Log
+import Partitions
+import ReplicaManagement
+import Synchronization
+
+/// The lag of a group in a partition.
+struct GroupLag: Sendable {
+    var group: String
+    var partition: TopicPartition
+    /// Nil where the group has committed nothing.
+    var committed: Offset?
+    var records: Int
+    /// Nil if the time of the first record is not known yet.
+    var age: Duration?
+    /// How long the group has made no commit progress despite having lag. Tracked while the group has members and for
+    /// an hour after the last one leaves.
+    var stallTime: Duration = .zero
+}
+
+/// A partition that a group reads.
+struct ConsumedPartition: Sendable {
+    var group: String
+    var partition: TopicPartition
+    var committed: Offset?
+    /// When the group first committed this offset, or started reading a topic for which it has no commits. Nil if
+    /// unknown, or if the group has committed only on other partitions and may be skipping this one deliberately.
+    var progressTime: Timestamp?
+    /// When the group last had members reading the topic. Nil if that was long ago or the group is paused.
+    var readersUntil: Timestamp?
+}
+
+/// Looks up the age of unconsumed records and caches it until the next sample, since a stalled group's offsets do not
+/// change. Runs on the thread pool.
+package final class GroupLagCache: Sendable {
+    /// Bounds the lag entries per sample, since clients choose group names.
+    static let maxConsumedPartitions = 10_000
+    /// The maximum log reads per sample. The rest are deferred to the next sample.
+    private static let maxReads = 1000
+    /// The maximum end offsets remembered per remote partition.
+    fileprivate static let maxEnds = 100
+
+    fileprivate struct State {
+        /// Timestamps of records, by partition and offset.
+        var times: [TopicPartition: [Offset: Timestamp]] = [:]
+        /// When each end offset of a remote partition was first observed.
+        var ends: [TopicPartition: [(end: Offset, seenAt: Instant)]] = [:]
+    }
+
+    private let state = Mutex(State())
+
+    package init() {}
+
+    /// Returns the partitions that groups read, in the order of groups and partitions.
+    static func consumedPartitions(_ groups: [GroupSample], image: ClusterImage) -> [ConsumedPartition] {
+        var found: [ConsumedPartition] = []
+        for sample in groups {
+            for group in sample.groups {
+                let committed = sample.offsets[group]
+                let whole = sample.topics(of: group)
+                for topic in whole.union(committed.keys).sorted() {
+                    let offsets = committed[topic] ?? [:]
+                    let all = whole.contains(topic) ? image.topic(named: topic)?.partitions.keys : nil
+                    let until = sample.readersUntil(group, topic: topic)
+                    let since = offsets.isEmpty ? sample.readingSince(group) : nil
+                    for index in (all.map { Set($0).union(offsets.keys) } ?? Set(offsets.keys)).sorted() {
+                        guard found.count < maxConsumedPartitions else { return found }
+                        found.append(
+                            ConsumedPartition(
+                                group: group, partition: TopicPartition(topic, index),
+                                committed: offsets[index].map { Offset($0.offset) },
+                                progressTime: offsets[index]?.progressTime ?? since, readersUntil: until))
+                    }
+                }
+            }
+        }
+        return found
+    }
+
+    func lags(
+        of consumedPartitions: [ConsumedPartition], view: ClusterView, remote: [TopicPartition: RemoteLogEnds.Bounds],
+        now: Instant,
+        wallClock: Timestamp
+    ) -> [GroupLag] {
+        // The logs are read without the lock: another sample may be made meanwhile.
+        let known = state.withLock { state in
+            state.observe(remote, among: Set(consumedPartitions.map(\.partition)), at: now)
+            return state
+        }
+        var times: [TopicPartition: [Offset: Timestamp]] = [:]
+        var reads = 0
+        let hasTransactions = view.topic("__transaction_state") != nil
+        let lags = consumedPartitions.compactMap { consumed -> GroupLag? in
+            let replica = view.topic(consumed.partition.topic)?.replicas[consumed.partition.partition]
+            let remote = remote[consumed.partition]
+            guard let end = replica?.highWatermark ?? remote?.end else { return nil }
+            let position = ReadingPosition(
+                committed: consumed.committed, start: replica?.log.startOffset ?? remote?.start ?? .zero, end: end)
+            let next = position.next
+            var lag = GroupLag(
+                group: consumed.group, partition: consumed.partition, committed: consumed.committed,
+                records: Int(position.lag), age: .zero)
+            guard lag.records > 0 else { return lag }
+            guard let replica else {
+                // Without a local replica, the last offset could be either a record or a transaction marker.
+                if lag.records == 1, hasTransactions { return lag }
+                lag.age = known.firstObservedTime(of: next, partition: consumed.partition).map { now - $0 }
+                lag.updateStallTime(consumed, wallClock: wallClock)
+                return lag
+            }
+            var time = times[consumed.partition]?[next] ?? known.times[consumed.partition]?[next]
+            if time == nil, reads < GroupLagCache.maxReads {
+                reads += 1
+                do throws(StorageError) {
+                    guard let found = try replica.log.timestamp(ofRecordAt: next) else {
+                        // Only transaction markers remain.
+                        lag.records = 0
+                        return lag
+                    }
+                    time = found
+                } catch {}
+            }
+            if let time { times[consumed.partition, default: [:]][next] = time }
+            lag.age = time.flatMap {
+                $0.milliseconds < 0 ? nil : .milliseconds(max(0, wallClock.milliseconds - $0.milliseconds))
+            }
+            lag.updateStallTime(consumed, wallClock: wallClock)
+            return lag
+        }
+        state.withLock { $0.times = times }
+        return lags
+    }
+}
+
+extension GroupLag {
+    /// Sets the stall time, capped at the age of the oldest unconsumed record.
+    fileprivate mutating func updateStallTime(_ consumed: ConsumedPartition, wallClock: Timestamp) {
+        guard let age, let progress = consumed.progressTime, let until = consumed.readersUntil,
+            until.milliseconds > wallClock.milliseconds - 3_600_000
+        else { return }
+        stallTime = min(age, .milliseconds(max(0, wallClock.milliseconds - progress.milliseconds)))
+    }
+}
+
+extension GroupLagCache.State {
+    /// `remote` omits partitions whose leaders timed out; their history is kept.
+    fileprivate mutating func observe(
+        _ remote: [TopicPartition: RemoteLogEnds.Bounds], among partitions: Set<TopicPartition>, at now: Instant
+    ) {
+        ends = ends.filter { partitions.contains($0.key) }
+        for (partition, bounds) in remote where bounds.end > ends[partition]?.last?.end ?? .none {
+            ends[partition, default: []].append((bounds.end, now))
+            // Drop every other entry, keeping the oldest.
+            if let all = ends[partition], all.count > GroupLagCache.maxEnds {
+                ends[partition] = all.enumerated().filter { $0.offset.isMultiple(of: 2) }.map(\.element)
+            }
+        }
+    }
+
+    /// When the record at `offset` was first known to exist in a remote partition.
+    fileprivate func firstObservedTime(of offset: Offset, partition: TopicPartition) -> Instant? {
+        ends[partition]?.first { $0.end > offset }?.seenAt
+    }
+}

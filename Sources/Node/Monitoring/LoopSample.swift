@@ -1,0 +1,117 @@
+// Per-event-loop counters and load. Only the owning loop mutates them; other threads receive copies.
+
+package import Groups
+package import KafkaProtocol
+
+/// Events since the start of the node.
+package struct LoopCounters: Sendable {
+    /// Request counts indexed by API key.
+    package private(set) var requests = [Int](repeating: 0, count: 128)
+    package var bytesIn = 0
+    package var connectionsAccepted = 0
+    /// Connections delayed by the connection creation rate limit.
+    package var delayedConnections = 0
+    /// Connections that were closed at once, by the limit that they exceeded.
+    package var refusedConnections: [String: Int] = [:]
+    /// Requests after which the client was muted, and for how long, by API.
+    package private(set) var throttled: [ApiKey: (count: Int, time: Duration)] = [:]
+    package var times = RequestTimes()
+    /// Time in which the loop did not wait.
+    package var busyNanoseconds: Int64 = 0
+    /// Bytes of records that followers have fetched.
+    package var replicatedBytes = 0
+    /// Authentication attempts by listener, mechanism and result.
+    package private(set) var authentications: [AuthenticationLabels: Int] = [:]
+    /// Expired authentication sessions by listener.
+    package private(set) var expiredSessions: [String: Int] = [:]
+    /// Errors in responses by API and code.
+    package private(set) var errors: [ApiError: Int] = [:]
+
+    package init() {}
+
+    package mutating func count(_ code: ErrorCode, of key: ApiKey) {
+        errors[ApiError(api: key, code: code), default: 0] += 1
+    }
+
+    package mutating func throttled(_ key: ApiKey, for delay: Duration) {
+        let former = throttled[key] ?? (0, .zero)
+        throttled[key] = (former.count + 1, former.time + delay)
+    }
+
+    package mutating func count(_ login: AuthenticationLabels) { authentications[login, default: 0] += 1 }
+
+    package mutating func countSessionEnd(at listener: String) { expiredSessions[listener, default: 0] += 1 }
+
+    package mutating func count(_ key: ApiKey) {
+        guard Int(key.rawValue) < requests.count else { return }
+        requests[Int(key.rawValue)] += 1
+    }
+
+    mutating func add(_ other: LoopCounters) {
+        for (number, count) in other.requests.enumerated() { requests[number] += count }
+        bytesIn += other.bytesIn
+        connectionsAccepted += other.connectionsAccepted
+        delayedConnections += other.delayedConnections
+        throttled.merge(other.throttled) { ($0.count + $1.count, $0.time + $1.time) }
+        times.add(other.times)
+        busyNanoseconds += other.busyNanoseconds
+        replicatedBytes += other.replicatedBytes
+        errors.merge(other.errors, uniquingKeysWith: +)
+        authentications.merge(other.authentications, uniquingKeysWith: +)
+        expiredSessions.merge(other.expiredSessions, uniquingKeysWith: +)
+        refusedConnections.merge(other.refusedConnections, uniquingKeysWith: +)
+    }
+}
+
+/// The labels of an authentication counter. Cardinality is bounded by the configured listeners and mechanisms.
+package struct AuthenticationLabels: Hashable, Sendable {
+    package var listener: String
+    /// `other` for those that the listener does not offer.
+    package var mechanism: String
+    package var isAccepted: Bool
+
+    package init(listener: String, mechanism: String, isAccepted: Bool) {
+        self.listener = listener
+        self.mechanism = mechanism
+        self.isAccepted = isAccepted
+    }
+}
+
+/// An error in the responses of an API.
+package struct ApiError: Hashable, Sendable {
+    package var api: ApiKey
+    package var code: ErrorCode
+}
+
+/// A snapshot of one event loop.
+package struct LoopSample: Sendable {
+    package var index: Int
+    package var counters: LoopCounters
+    /// Open connections by listener.
+    package var connections: [String: Int]
+    /// Bytes of in-flight requests.
+    package var requestBytes: Int
+    /// The groups of each coordinator of the loop.
+    package var groups: [GroupSample]
+    /// The number of transactional ids in each state.
+    package var transactions: [String: Int]
+    /// The share groups whose partitions the node leads.
+    package var shares: LoopShares
+    package var delays: DelaySample
+    /// Only in the first loop of a broker with a bucket, or with topics that need one.
+    package var bucket: BucketSample?
+
+    package init(
+        index: Int, counters: LoopCounters, connections: [String: Int], requestBytes: Int, groups: [GroupSample],
+        transactions: [String: Int], shares: LoopShares = LoopShares(), delays: DelaySample = DelaySample()
+    ) {
+        self.shares = shares
+        self.delays = delays
+        self.transactions = transactions
+        self.index = index
+        self.groups = groups
+        self.counters = counters
+        self.connections = connections
+        self.requestBytes = requestBytes
+    }
+}

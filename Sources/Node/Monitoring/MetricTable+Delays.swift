@@ -1,0 +1,51 @@
+// Metrics for delayed delivery, reported by delay log leaders, and for deduplication.
+
+import Partitions
+
+/// A snapshot of the delay logs that a node leads.
+package struct DelaySample: Sendable {
+    package var waitingCount = 0
+    /// Since the start of the node.
+    package var releasedCount = 0
+    /// How long the earliest undelivered record has been overdue.
+    package var lateness = Duration.zero
+
+    package init() {}
+}
+
+extension MetricTable {
+    static let delays: [Metric] = [
+        .gauge("martlet_delayed_records", help: "Delayed records that wait in the logs which this node leads.") {
+            sample in
+            sample.loops.reduce(0) { $0 + $1.delays.waitingCount }
+        },
+        .counter(
+            "martlet_delayed_released_total",
+            help: "Delayed records that this node has brought to their topics or exchanges."
+        ) {
+            $0.loops.reduce(0) { $0 + $1.delays.releasedCount }
+        },
+        .gauge(
+            "martlet_delayed_lateness_seconds",
+            help: "For how long the first delayed record is due that has not reached its topic."
+        ) {
+            $0.loops.map(\.delays.lateness).max() ?? .zero
+        },
+        .counter(
+            "martlet_dedup_dropped_total", by: "topic",
+            help: "Records that were not stored, since their martlet-id was known."
+        ) {
+            $0.traffic.filter { $0.counts.droppedDuplicates > 0 }.map {
+                LabeledValue($0.topic, value: $0.counts.droppedDuplicates)
+            }
+        },
+        .counter(
+            "martlet_dedup_forgotten_total", by: "topic",
+            help: "Ids that were forgotten within martlet.dedup.window.ms, since a partition keeps a million."
+        ) {
+            $0.traffic.filter { $0.counts.forgottenIds > 0 }.map {
+                LabeledValue($0.topic, value: $0.counts.forgottenIds)
+            }
+        },
+    ]
+}

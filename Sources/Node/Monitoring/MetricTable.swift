@@ -1,0 +1,225 @@
+// The registry of node metrics. An entry added here appears in `martlet cluster metrics` and at /metrics.
+// `KafkaMetricTable` exposes the same data under Kafka's names.
+//
+// Names follow Prometheus conventions: a unit suffix, and `_total` for counters. Every label has a cardinality limit
+// that clients cannot exceed.
+
+import Acl
+import Basics
+import Environment
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import ReplicaManagement
+import Synchronization
+
+package enum MetricTable {
+    private static let all = [
+        traffic, requests, logs, directories, replication, cluster, balance, groups, streams, shares, delays, bucket,
+        amqp, process,
+    ]
+    .flatMap(\.self)
+
+    /// Returns all metrics of `sample`, sorted by name. One without values is left out.
+    package static func families(_ sample: NodeSample) -> [MetricFamily] { families(all, sample: sample) }
+
+    static func families(_ metrics: [Metric], sample: NodeSample) -> [MetricFamily] {
+        metrics.map { MetricFamily(name: $0.name, kind: $0.kind, help: $0.help, samples: $0.read(sample)) }
+            .filter { !$0.samples.isEmpty }.sorted { $0.name < $1.name }
+    }
+
+    private static let traffic: [Metric] = [
+        .counter("martlet_received_bytes_total", help: "Bytes of requests.") { $0.counters.bytesIn },
+        .gauge("martlet_connections", help: "Open connections.") { $0.connections.reduce(0) { $0 + $1.value } },
+        .gauge("martlet_listener_connections", by: "listener", help: "Open connections of each listener.") { sample in
+            sample.connections.map { LabeledValue($0.key, value: $0.value) }
+        },
+        .gauge(
+            "martlet_certificate_remaining_days", by: "listener",
+            help: "Whole days until the certificate of a listener expires."
+        ) { sample in
+            sample.encryptedListeners.map { LabeledValue($0.name, value: $0.remainingDays(at: sample.node.wallClock)) }
+        },
+        .counter(
+            "martlet_failed_handshakes_total", by: "listener",
+            help: "Clients that could not begin an encrypted connection."
+        ) { sample in
+            sample.encryptedListeners.map { LabeledValue($0.name, value: $0.failureCount) }
+        },
+        .counter("martlet_connections_accepted_total", help: "Connections since the start.") {
+            $0.counters.connectionsAccepted
+        },
+        .counter(
+            "martlet_connections_delayed_total", help: "Connections that had to wait, since too many came in a second."
+        ) {
+            $0.counters.delayedConnections
+        },
+        .counter("martlet_connections_refused_total", by: "limit", help: "Connections that were closed beyond a limit.")
+        { sample in
+            sample.counters.refusedConnections.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
+        },
+        .counter("martlet_logins_total", by: "listener", "mechanism", "result", help: "Logins of clients.") { sample in
+            sample.counters.authentications.sorted {
+                ($0.key.listener, $0.key.mechanism) < ($1.key.listener, $1.key.mechanism)
+            }.map {
+                LabeledValue(
+                    $0.key.listener, $0.key.mechanism, $0.key.isAccepted ? "accepted" : "refused", value: $0.value)
+            }
+        },
+        .counter(
+            "martlet_login_sessions_ended_total", by: "listener",
+            help: "Connections whose login ended before the client logged in again."
+        ) { sample in
+            sample.counters.expiredSessions.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) }
+        },
+        .counter(
+            "martlet_refused_rights_total", by: "operation", "resource",
+            help: "Rights that requests of clients needed and lacked."
+        ) { sample in
+            sample.authorizationFailures.map {
+                LabeledValue($0.operation.name.lowercased(), $0.type.name.lowercased(), value: $0.count)
+            }
+        },
+        .gauge(
+            "martlet_request_bytes_held",
+            help:
+                "Bytes of requests without a response, also of those that have arrived in part; `queued.max.request.bytes` limits them."
+        ) { $0.loops.reduce(0) { $0 + $1.requestBytes } },
+        .counter("martlet_topic_received_bytes_total", by: "topic", help: "Bytes of records from producers.") {
+            sample in
+            sample.traffic.map { LabeledValue($0.topic, value: $0.counts.receivedBytes) }
+        },
+        .counter("martlet_topic_records_total", by: "topic", help: "Records from producers.") { sample in
+            sample.traffic.map { LabeledValue($0.topic, value: $0.counts.receivedRecords) }
+        },
+        .counter("martlet_topic_sent_bytes_total", by: "topic", help: "Bytes of records that consumers have fetched.") {
+            sample in
+            sample.traffic.map { LabeledValue($0.topic, value: $0.counts.sentBytes) }
+        },
+    ]
+
+    private static let requests: [Metric] = [
+        .counter("martlet_requests_total", by: "api", help: "Requests by API.") { sample in
+            sample.requests.map { LabeledValue($0.name, value: $0.count) }
+        },
+        .counter(
+            "martlet_request_errors_total", by: "api", "error",
+            help: "Errors in responses; each partition, topic or group counts."
+        ) { sample in
+            sample.errors.map { LabeledValue("\($0.api)", "\($0.code)", value: $0.count) }
+        },
+        .counter("martlet_throttled_requests_total", by: "api", help: "Requests after which the client had to wait.") {
+            sample in
+            sample.throttled.map { LabeledValue("\($0.api)", value: $0.count) }
+        },
+        .counter(
+            "martlet_throttle_seconds_total", by: "api",
+            help: "Time that clients had to wait: for a quota, or a full disk."
+        ) {
+            sample in
+            sample.throttled.map { LabeledValue("\($0.api)", value: $0.time) }
+        },
+        .histogram(
+            "martlet_request_seconds", by: "kind",
+            help: "Time from the arrival of a request until its response has left."
+        ) {
+            sample in
+            RequestKind.allCases.map { LabeledHistogram("\($0)", value: sample.counters.times.histogram($0)) }
+        },
+        .histogram(
+            "martlet_request_phase_seconds", by: "kind", "phase",
+            help:
+                "Parts of the time of requests: behind other requests (queue), at work (local), waiting for replicas or records (remote), "
+                + "and leaving (send)."
+        ) { sample in
+            RequestKind.allCases.flatMap { kind in
+                RequestPhase.allCases.map {
+                    LabeledHistogram("\(kind)", "\($0)", value: sample.counters.times.histogram(kind, phase: $0))
+                }
+            }
+        },
+        .counter("martlet_reactor_busy_seconds_total", by: "reactor", help: "Time in which an event loop did not wait.")
+        { sample in
+            sample.loops.map { LabeledValue("\($0.index)", value: Duration.nanoseconds($0.counters.busyNanoseconds)) }
+        },
+    ]
+
+    private static let logs: [Metric] = [
+        .gauge("martlet_partitions", help: "Replicas on this node.") { $0.partitions.all.count },
+        .gauge("martlet_partitions_led", help: "Replicas on this node that lead.") { $0.partitions.leaderCount },
+        .gauge("martlet_log_bytes", help: "Bytes of all segments.") { $0.partitions.logBytes },
+        .gauge("martlet_log_unsynced_bytes", help: "Bytes that were appended and are not known to be on the disk.") {
+            $0.partitions.unsyncedBytes
+        },
+        .gauge("martlet_log_unsynced_age_seconds", help: "How long the oldest bytes have waited for a sync.") {
+            $0.now - ($0.partitions.unsyncedSince ?? $0.now)
+        },
+        .gauge(
+            "martlet_log_missing_records", by: "partition", "offsets",
+            help: "Offsets whose records were here once and are gone."
+        ) { sample in
+            sample.replicas.local.missingRecords.map {
+                LabeledValue("\($0.id)", "\($0.missing)", value: $0.missing.count)
+            }
+        },
+        .gauge("martlet_log_missing_partitions", help: "Replicas on this node that have lost records.") {
+            $0.replicas.local.missingRecords.count
+        },
+        .gauge("martlet_log_segments_open", help: "Sealed segments with open files.") {
+            $0.replicas.local.handles.count
+        },
+    ]
+
+    private static let directories: [Metric] = [
+        .counter("martlet_folder_syncs_total", by: "folder", help: "Syncs for acknowledgements.") { sample in
+            sample.syncs.map { LabeledValue($0.folder, value: $0.syncs.count.load(ordering: .relaxed)) }
+        },
+        .histogram("martlet_log_sync_seconds", by: "folder", help: "Time of each sync for acknowledgements.") {
+            sample in
+            sample.syncs.map { LabeledHistogram($0.folder, value: $0.syncs.times) }
+        },
+        .gauge("martlet_folder_size_bytes", by: "folder", help: "Bytes of the logs in the directory.") { sample in
+            sample.directorySizes.map { LabeledValue($0.folder, value: $0.size) }
+        },
+        .gauge("martlet_folder_free_bytes", by: "folder", help: "Free bytes of the disk.") { sample in
+            perDirectory(sample) { $0.freeBytes.load(ordering: .relaxed) }
+        },
+        .gauge("martlet_folder_disk_bytes", by: "folder", help: "Size of the disk.") { sample in
+            perDirectory(sample) { $0.diskBytes.load(ordering: .relaxed) }
+        },
+        .gauge("martlet_folder_full", by: "folder", help: "1 while appends are rejected because the disk is full.") {
+            sample in
+            perDirectory(sample) { $0.isRejecting }
+        },
+        .gauge(
+            "martlet_folder_nearly_full", by: "folder",
+            help: "1 while producers are throttled because the disk gets full."
+        ) {
+            sample in
+            perDirectory(sample) { $0.lacksSpace && !$0.isRejecting }
+        },
+        .gauge("martlet_folder_offline", by: "folder", help: "1 if the log directory is offline.") { sample in
+            perDirectory(sample) { $0.isOffline }
+        },
+        .counter(
+            "martlet_folder_refused_total", by: "folder", help: "Appends that were rejected because the disk was full."
+        ) {
+            sample in
+            perDirectory(sample) { $0.rejectedCount.load(ordering: .relaxed) }
+        },
+        .counter(
+            "martlet_folder_throttled_total", by: "folder",
+            help: "Responses that throttled a producer because the disk gets full."
+        ) { sample in
+            perDirectory(sample) { $0.throttledCount.load(ordering: .relaxed) }
+        },
+    ]
+
+    /// A value for each log directory.
+    private static func perDirectory<Value: MetricValue>(_ sample: NodeSample, read: (DirectoryHealth) -> Value)
+        -> [LabeledValue<Value>]
+    {
+        sample.replicas.local.directories.map { LabeledValue($0.path, value: read($0.health)) }
+    }
+}

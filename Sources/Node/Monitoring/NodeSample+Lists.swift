@@ -1,0 +1,97 @@
+// Aggregated views of a `NodeSample`, shared by `MetricTable` and `KafkaMetricTable`.
+
+import Acl
+import Authorization
+import Basics
+import Groups
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import ReplicaManagement
+
+/// The lag of a group in all partitions of a topic.
+struct TopicLag {
+    var group: String
+    var topic: String
+    var records = 0
+    /// The maximum lag age across partitions.
+    var age: Duration?
+    /// The part of `records` in partitions with no committed offset.
+    var recordsWithoutCommit = 0
+    /// The maximum stall time across partitions.
+    var stallTime: Duration = .zero
+}
+
+extension NodeSample {
+    /// Open connections by listener.
+    var connections: [(key: String, value: Int)] {
+        loops.reduce(into: [String: Int]()) { $0.merge($1.connections, uniquingKeysWith: +) }.sorted { $0.key < $1.key }
+    }
+
+    /// The listeners with TLS.
+    var encryptedListeners: [EncryptedListener] { node.security?.encrypted ?? [] }
+
+    /// Authorization failure counts. Empty without an authorizer.
+    var authorizationFailures: [(operation: AccessOperation, type: ResourceType, count: Int)] {
+        (node.access?.denialCounts ?? [:]).map { ($0.key.operation, $0.key.type, $0.value) }
+            .sorted { ($0.operation.rawValue, $0.type.rawValue) < ($1.operation.rawValue, $1.type.rawValue) }
+    }
+
+    var traffic: [(topic: String, counts: TopicTraffic.Counts)] { replicas.local.traffic.all }
+
+    /// Requests by the name of their API.
+    var requests: [(name: String, count: Int)] {
+        counters.requests.enumerated().filter { $0.element > 0 }.map { number, count in
+            (ApiKey(rawValue: Int16(clamping: number))?.description ?? "\(number)", count)
+        }
+    }
+
+    var errors: [(api: ApiKey, code: ErrorCode, count: Int)] {
+        counters.errors.map { (api: $0.key.api, code: $0.key.code, count: $0.value) }
+            .sorted { ("\($0.api)", "\($0.code)") < ("\($1.api)", "\($1.code)") }
+    }
+
+    var throttled: [(api: ApiKey, count: Int, time: Duration)] {
+        counters.throttled.map { (api: $0.key, count: $0.value.count, time: $0.value.time) }.sorted {
+            $0.api.rawValue < $1.api.rawValue
+        }
+    }
+
+    var syncs: [(folder: String, syncs: SyncQueue)] {
+        zip(replicas.local.directories.map(\.path), replicas.local.syncs).map { ($0, $1) }
+    }
+
+    var directorySizes: [(folder: String, size: Int)] {
+        var sizes = Dictionary(replicas.local.directories.map { ($0.path, 0) }) { first, _ in first }
+        for replica in replicas.view.replicas { sizes[replica.directory.path, default: 0] += replica.log.size }
+        return sizes.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// Groups by state, of all coordinators on this node.
+    var groupStates: [(key: String, value: Int)] {
+        var states = ["Stable": 0, "Empty": 0]
+        for sample in loops.flatMap(\.groups) { states.merge(sample.states, uniquingKeysWith: +) }
+        return states.sorted { $0.key < $1.key }
+    }
+
+    /// Transactional ids by state, of all coordinators on this node.
+    var transactionStates: [(key: String, value: Int)] {
+        loops.reduce(into: ["Ongoing": 0]) { $0.merge($1.transactions, uniquingKeysWith: +) }.sorted { $0.key < $1.key }
+    }
+
+    /// Group lag summed by topic. Relies on `lags` being ordered by group and topic.
+    var topicLags: [TopicLag] {
+        var topics: [TopicLag] = []
+        for lag in lags {
+            if topics.last?.group != lag.group || topics.last?.topic != lag.partition.topic {
+                topics.append(TopicLag(group: lag.group, topic: lag.partition.topic))
+            }
+            topics[topics.count - 1].records += lag.records
+            if lag.committed == nil { topics[topics.count - 1].recordsWithoutCommit += lag.records }
+            topics[topics.count - 1].stallTime = max(topics[topics.count - 1].stallTime, lag.stallTime)
+            if let age = lag.age { topics[topics.count - 1].age = max(topics[topics.count - 1].age ?? .zero, age) }
+        }
+        return topics
+    }
+}

@@ -1,0 +1,148 @@
+// Metrics under the names that RabbitMQ dashboards and alerts expect, served at /metrics/rabbitmq.
+
+import Basics
+import Environment
+import Log
+import MetadataService
+import ReplicaManagement
+import Synchronization
+
+package enum RabbitMetricTable {
+    package static func families(_ sample: NodeSample) -> [MetricFamily] {
+        MetricTable.families(identity + resources + clients + queues + events, sample: sample) + [
+            sizes(sample.amqpOrIdle)
+        ]
+    }
+
+    private static let identity: [Metric] = [
+        .gauge(
+            "rabbitmq_identity_info", by: "rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id",
+            "rabbitmq_endpoint",
+            help: "1, with the names of the node and of its cluster."
+        ) { sample in
+            let cluster = sample.node.identity.clusterId
+            return [LabeledValue("martlet@\(sample.node.nodeId)", cluster, cluster, "aggregated", value: 1)]
+        },
+        .gauge(
+            "rabbitmq_build_info", by: "rabbitmq_version", "erlang_version", help: "1, with the version of the program."
+        ) { _ in
+            [LabeledValue("Martlet \(programVersion)", "none", value: 1)]
+        },
+        .gauge("rabbitmq_erlang_uptime_seconds", help: "Time since the start of the process.") { sample in
+            sample.usage.map { (sample.node.wallClock.milliseconds - $0.startedAt.milliseconds) / 1000 }
+        },
+    ]
+
+    private static let resources: [Metric] = [
+        .gauge("rabbitmq_process_resident_memory_bytes", help: "Memory of the process.") { $0.usage?.residentBytes },
+        .gauge("rabbitmq_resident_memory_limit_bytes", help: "Memory that the process may use.") {
+            $0.node.environment.memoryBytes
+        },
+        .gauge("rabbitmq_process_open_fds", help: "Open files of the process.") { $0.openFiles?.count },
+        .gauge("rabbitmq_process_max_fds", help: "Files that the system lets the process open.") {
+            $0.openFiles?.limit
+        },
+        .gauge("rabbitmq_disk_space_available_bytes", help: "Free bytes of the fullest disk.") {
+            $0.replicas.fullestDisk?.free
+        },
+        .gauge("rabbitmq_disk_space_available_limit_bytes", help: "Free bytes at which publishers wait.") {
+            $0.replicas.fullestDisk?.reserve
+        },
+        .gauge("rabbitmq_alarms_memory_used_watermark", help: "1 while publishers wait for memory.") {
+            $0.amqpOrIdle.hasMemoryAlarm
+        },
+        .gauge("rabbitmq_alarms_free_disk_space_watermark", help: "1 while publishers wait for room on a disk.") {
+            $0.amqpOrIdle.hasDiskAlarm
+        },
+        .gauge("rabbitmq_alarms_file_descriptor_limit", help: "1 while connections are refused for lack of files.") {
+            $0.openFiles.map { !$0.hasCapacityForClients }
+        },
+        .gauge("rabbitmq_unreachable_cluster_peers_count", help: "Brokers that are fenced.") {
+            $0.cluster.brokers["fenced"]
+        },
+    ]
+
+    private static let clients: [Metric] = [
+        .gauge("rabbitmq_connections", help: "Open connections of AMQP.") { $0.amqpOrIdle.connections },
+        .gauge("rabbitmq_channels", help: "Open channels.") { $0.amqpOrIdle.channels },
+        .gauge("rabbitmq_consumers", help: "Consumers.") { $0.amqpOrIdle.consumers },
+        .gauge("rabbitmq_global_consumers", by: "protocol", help: "Consumers.") { [amqp($0.amqpOrIdle.consumers)] },
+        .gauge("rabbitmq_global_publishers", by: "protocol", help: "Channels that have published.") {
+            [amqp($0.amqpOrIdle.publishers)]
+        },
+    ]
+
+    private static let queues: [Metric] = [
+        .gauge("rabbitmq_queues", help: "Queues that this node leads.") { $0.amqpOrIdle.queues.count },
+        messages("rabbitmq_queue_messages_ready", help: "Messages that wait for a consumer.") { $0.ready },
+        messages("rabbitmq_queue_messages_unacked", help: "Messages that consumers hold.") { $0.unacknowledged },
+        messages("rabbitmq_queue_messages", help: "Messages that are ready or held.") { $0.ready + $0.unacknowledged },
+        .gauge("rabbitmq_queue_consumers", by: "vhost", "queue", help: "Consumers of a queue.") {
+            $0.amqpOrIdle.perQueue(\.consumers)
+        },
+    ]
+
+    private static let events: [Metric] =
+        AmqpSample.Event.allCases.map { event in
+            let help = "The events '\(event.rawValue.replacing("_", with: " "))' since the start of the node."
+            guard event.isMessageEvent else {
+                return .counter("rabbitmq_\(event.rawValue)_total", help: help) { $0.amqpOrIdle[event] }
+            }
+            return .counter("rabbitmq_global_messages_\(event.rawValue)_total", by: "protocol", help: help) {
+                [amqp($0.amqpOrIdle[event])]
+            }
+        } + [
+            .counter(
+                "rabbitmq_global_messages_delivered_total", by: "protocol", help: "Messages that clients have got."
+            ) {
+                [amqp($0.amqpOrIdle[.delivered, .deliveredAsDone, .got, .gotAsDone])]
+            },
+            .counter("rabbitmq_channel_messages_unroutable_dropped_total", help: "Messages that no queue has got.") {
+                $0.amqpOrIdle[.dropped]
+            },
+            .counter(
+                "rabbitmq_channel_messages_unroutable_returned_total",
+                help: "Messages that no queue has got, and that went back."
+            ) {
+                $0.amqpOrIdle[.returned]
+            },
+        ]
+
+    private static func amqp(_ value: Int) -> LabeledValue<Int> { LabeledValue("amqp091", value: value) }
+
+    /// A per-queue gauge that reports 0 if the node has no queues.
+    private static func messages(_ name: String, help: String, read: @escaping @Sendable (AmqpSample.Queue) -> Int)
+        -> Metric
+    {
+        .gauge(name, by: "vhost", "queue", help: help) { sample in
+            sample.amqpOrIdle.queues.isEmpty ? [LabeledValue("", "", value: 0)] : sample.amqpOrIdle.perQueue(read)
+        }
+    }
+
+    private static func sizes(_ sample: AmqpSample) -> MetricFamily {
+        // Formatted as Prometheus 3 normalizes them, which is what the dashboard queries.
+        let bounds = ["100.0", "1000.0", "10000.0", "100000.0", "1e+06", "1e+07", "5e+07", "1e+08", "+Inf"]
+        let buckets = bounds.enumerated().map {
+            MetricSample(
+                suffix: "_bucket", labels: "le=\"\($1)\"", value: "\(sample.sizes.prefix($0 + 1).reduce(0, +))")
+        }
+        let sums = [("_sum", sample.sizeSum), ("_count", sample.sizes.reduce(0, +))].map {
+            MetricSample(suffix: $0, value: "\($1)")
+        }
+        return MetricFamily(
+            name: "rabbitmq_message_size_bytes", kind: .histogram, help: "Bodies of messages.", samples: buckets + sums)
+    }
+}
+
+extension NodeSample {
+    fileprivate var amqpOrIdle: AmqpSample { amqp ?? AmqpSample() }
+}
+
+extension ReplicaService {
+    /// The fullest disk's free bytes, and the reserve below which appends are rejected.
+    package var fullestDisk: (free: Int, reserve: Int)? {
+        local.directories.map { ($0.health.freeBytes.load(ordering: .relaxed), $0.health.limits.reserve) }.min {
+            $0.0 < $1.0
+        }
+    }
+}

@@ -1,0 +1,61 @@
+// State kept between metric samples to compute the rates and recent latencies that Kafka dashboards expect.
+
+import Basics
+import Environment
+import MetadataService
+import Synchronization
+
+/// Any thread may call.
+package final class SampleHistory: Sendable {
+    /// Samples taken sooner than this reuse the previous deltas.
+    private static let minInterval: Duration = .seconds(1)
+
+    let lags = GroupLagCache()
+    private let last = Mutex<PreviousSample?>(nil)
+
+    private struct PreviousSample {
+        var at: Instant
+        var busyNanoseconds: Int64
+        var times: RequestTimes
+        var metadataEnd: Offset
+        var commits: Histogram
+        var changes: RecentChanges
+    }
+
+    package init() {}
+
+    func changes(_ counters: LoopCounters, loopCount: Int, quorum: QuorumStatus?, at now: Instant) -> RecentChanges {
+        last.withLock { last in
+            if let last, now - last.at < SampleHistory.minInterval { return last.changes }
+            var changes = RecentChanges(times: counters.times)
+            let end = quorum?.endOffset ?? .zero
+            let commits = quorum?.commitTimes ?? Histogram()
+            if let last {
+                let seconds = Double((now - last.at).wholeNanoseconds) / 1e9
+                let busy = Double(counters.busyNanoseconds - last.busyNanoseconds) / 1e9
+                changes.idleRatio = min(1, max(0, 1 - busy / seconds / Double(max(1, loopCount))))
+                changes.metadataRate = max(0, Double(end - last.metadataEnd) / seconds)
+                changes.times.subtract(last.times)
+                let count = commits.count - last.commits.count
+                changes.commitMilliseconds =
+                    count > 0 ? Double(commits.sum - last.commits.sum) / 1e6 / Double(count) : 0
+            }
+            last = PreviousSample(
+                at: now, busyNanoseconds: counters.busyNanoseconds, times: counters.times, metadataEnd: end,
+                commits: commits,
+                changes: changes)
+            return changes
+        }
+    }
+}
+
+/// Changes between two samples.
+struct RecentChanges: Sendable {
+    /// The fraction of time the event loops were idle.
+    var idleRatio = 1.0
+    /// Records of the metadata log per second.
+    var metadataRate = 0.0
+    /// Average time until a record of the metadata log was committed.
+    var commitMilliseconds = 0.0
+    var times: RequestTimes
+}

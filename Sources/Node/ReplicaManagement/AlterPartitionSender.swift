@@ -1,0 +1,192 @@
+// Sends changes of in-sync sets from the leaders on this node to the controller (KIP-497): one AlterPartition request
+// at a time, and all changes that arrive meanwhile in the next one.
+//
+// Owner: loop 0. A change without a response is repeated unchanged until a response or the metadata show its result.
+
+package import Basics
+import ClusterImage
+import Configuration
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import MetadataService
+package import Partitions
+import Synchronization
+
+final class AlterPartitionSender {
+    private struct Change {
+        var partition: Partition
+        var proposal: InSyncProposal
+    }
+
+    private let controllerClient: ControllerClient
+    private let loop: any EventLoop
+    private let service: ReplicaService
+    private var waiting: [Change] = []
+    /// Also true during the delay before a retry.
+    private var isRequestInFlight = false
+    private var isClosed = false
+    private var backoff = Backoff()
+
+    init(controllerClient: ControllerClient, loop: any EventLoop, service: ReplicaService) {
+        self.controllerClient = controllerClient
+        self.loop = loop
+        self.service = service
+    }
+
+    /// Limits the partitions in one request.
+    private static let maxRequest = 1000
+
+    /// Time after which a request is built again, since the broker epoch may have changed.
+    private static let requestTimeout: Duration = .seconds(10)
+
+    /// Adds a change. It replaces a waiting one of the same partition, since a request names a partition once and only
+    /// the newest change counts.
+    func add(_ partition: Partition, proposal: InSyncProposal) {
+        loop.assertInside()
+        waiting.removeAll { $0.partition === partition }
+        waiting.append(Change(partition: partition, proposal: proposal))
+        sendNext()
+    }
+
+    func close() { isClosed = true }
+
+    private func sendNext() {
+        guard !isRequestInFlight, !isClosed, !waiting.isEmpty else { return }
+        isRequestInFlight = true
+        let changes = Array(waiting.prefix(AlterPartitionSender.maxRequest))
+        waiting.removeFirst(changes.count)
+        controllerClient.send(request(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
+            self.handleResponse(changes, response: try? $0.get())
+        }
+    }
+
+    private func request(_ changes: [Change]) -> AlterPartitionRequest {
+        AlterPartitionRequest {
+            $0.brokerId = service.node.nodeId.rawValue
+            $0.brokerEpoch = service.node.brokerEpoch
+            for change in changes {
+                let data = AlterPartitionRequest.PartitionData(change.partition.id.partition, proposal: change.proposal)
+                if let index = $0.topics.firstIndex(where: { $0.topicId == change.partition.topicId }) {
+                    $0.topics[index].partitions.append(data)
+                } else {
+                    $0.topics.append(
+                        AlterPartitionRequest.TopicData {
+                            $0.topicId = change.partition.topicId
+                            $0.partitions = [data]
+                        })
+                }
+            }
+        }
+    }
+
+    private func handleResponse(_ changes: [Change], response: AlterPartitionResponse?) {
+        precondition(isRequestInFlight, "one request for in-sync sets is in flight at a time")
+        isRequestInFlight = false
+        var mustRetry = false
+        for change in changes {
+            let result = response.flatMap { AlterPartitionSender.result(of: change.partition, in: $0) } ?? .unknown
+            if case .decided(let decision) = result, let before = change.partition.leader?.inSync.count {
+                service.inSyncChanges.record(from: before, to: decision.inSync.count)
+            }
+            if case .again(let proposal) = change.partition.handleResponse(result, to: change.proposal) {
+                waiting.append(Change(partition: change.partition, proposal: proposal))
+                mustRetry = true
+            }
+        }
+        guard mustRetry else {
+            backoff.reset()
+            return sendNext()
+        }
+        var random = RandomSourceGenerator(service.node.environment.random)
+        isRequestInFlight = true
+        _ = loop.schedule(at: loop.now + backoff.next(&random)) {
+            self.isRequestInFlight = false
+            self.sendNext()
+        }
+    }
+
+    /// Returns the result of one partition; nil if the response has none.
+    private static func result(of partition: Partition, in response: AlterPartitionResponse) -> InSyncResponse? {
+        guard !response.errorCode.isError else { return nil }
+        let topic = response.topics.first { $0.topicId == partition.topicId }
+        guard let data = topic?.partitions.first(where: { $0.partitionIndex == partition.id.partition }) else {
+            return nil
+        }
+        switch data.errorCode {
+        case .none:
+            return .decided(
+                InSyncDecision(
+                    leader: NodeId(data.leaderId), leaderEpoch: LeaderEpoch(data.leaderEpoch),
+                    partitionEpoch: data.partitionEpoch, inSync: data.isr.map(NodeId.init),
+                    isRecovering: data.leaderRecoveryState != 0))
+        case .operationNotAttempted, .ineligibleReplica: return .rejected
+        case .unknownTopicOrPartition, .unknownTopicId, .fencedLeaderEpoch, .invalidRequest, .invalidUpdateVersion,
+            .newLeaderElected:
+            return .outdated
+        default: return .unknown
+        }
+    }
+}
+
+extension AlterPartitionRequest.PartitionData {
+    /// `leaderRecoveryState` keeps its default, recovered: a leader has nothing to recover after an unclean election.
+    fileprivate init(_ index: Int32, proposal: InSyncProposal) {
+        self.init()
+        partitionIndex = index
+        leaderEpoch = proposal.leaderEpoch.rawValue
+        partitionEpoch = proposal.partitionEpoch
+        newIsr = proposal.members.map(\.id.rawValue)
+        newIsrWithEpochs = proposal.members.map { member in
+            AlterPartitionRequest.BrokerState {
+                $0.brokerId = member.id.rawValue
+                $0.brokerEpoch = member.brokerEpoch
+            }
+        }
+    }
+}
+
+extension ReplicaService {
+    /// Proposes a new in-sync set for `partition` if one is due. Any thread may call.
+    package func proposeInSyncChange(_ partition: Partition, eligible: [NodeId: Int64]) {
+        guard
+            let proposal = partition.proposal(at: node.environment.clock.now, maxLag: maxReplicaLag, eligible: eligible)
+        else {
+            return
+        }
+        node.controllerLoop.post {
+            self.state.withLock { $0.alterPartitionSender }?.value.add(partition, proposal: proposal)
+        }
+    }
+
+    /// Proposes new in-sync sets where due, for all partitions that this node leads in the topics `ids`, or in all
+    /// topics. Inside the controller's loop.
+    func proposeInSyncChanges(_ ids: Set<Uuid>? = nil) {
+        let view = view
+        let eligible = view.eligibleEpochs
+        for id in (ids ?? Set(view.byId.keys)).sorted() {
+            guard let topic = view.byId[id],
+                topic.image.partitions.values.contains(where: { $0.replicas.count > 1 || $0.isRecovering })
+            else { continue }
+            for (index, partition) in topic.image.sortedPartitions where partition.leader == node.nodeId {
+                guard partition.replicas.count > 1 || partition.isRecovering else { continue }
+                if let replica = topic.replicas[index] { proposeInSyncChange(replica, eligible: eligible) }
+            }
+        }
+    }
+}
+
+/// How often the in-sync sets of partitions that this node leads have shrunk and grown. A healthy cluster has neither.
+/// Any thread may call.
+package final class InSyncChanges: Sendable {
+    private let shrinks = Atomic(0)
+    private let expansions = Atomic(0)
+
+    package var shrinkCount: Int { shrinks.load(ordering: .relaxed) }
+    package var expansionCount: Int { expansions.load(ordering: .relaxed) }
+
+    func record(from before: Int, to after: Int) {
+        if after < before { shrinks.add(1, ordering: .relaxed) }
+        if after > before { expansions.add(1, ordering: .relaxed) }
+    }
+}

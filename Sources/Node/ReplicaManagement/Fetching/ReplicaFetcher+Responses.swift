@@ -1,0 +1,299 @@
+// Handles the leader's response for one partition. The follower appends the batches unchanged, truncates a log that
+// differs from the leader's, and restarts a log whose next records the leader has deleted.
+
+import Balance
+import Basics
+import Bytes
+import Configuration
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import Peers
+import Records
+
+extension ReplicaFetcher {
+    /// Handles the response for one partition. `requested` is the position that was fetched.
+    func handlePartition(_ data: FetchResponse.PartitionData, of id: TopicIdPartition, requested: FollowerPosition) {
+        guard let entry = current(id, epoch: requested.leaderEpoch) else { return }
+        switch data.errorCode {
+        case .none where data.divergingEpoch.epoch >= 0:
+            truncate(
+                id, entry: entry, to: (LeaderEpoch(data.divergingEpoch.epoch), Offset(data.divergingEpoch.endOffset)))
+        case .none: append(data, of: id, entry: entry, requested: requested)
+        case .offsetOutOfRange: restartFromLeader(id, entry: entry)
+        case .offsetMovedToTieredStorage: restartBehindBucket(id, entry: entry)
+        case .topicAuthorizationFailed:
+            service.node.logger.warning(
+                "replica", message: "the leader refuses this node: \(missingPermissionAdvice)",
+                fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")], atMostEvery: .seconds(30))
+            backOff(id, epoch: requested.leaderEpoch)
+        // The leader has not heard of its role yet.
+        case .unknownLeaderEpoch, .notLeaderOrFollower, .unknownTopicId, .unknownTopicOrPartition:
+            backOff(id, epoch: requested.leaderEpoch, endsSoon: true)
+        default: backOff(id, epoch: requested.leaderEpoch)
+        }
+    }
+
+    private func append(
+        _ data: FetchResponse.PartitionData, of id: TopicIdPartition, entry: FollowedPartition,
+        requested: FollowerPosition
+    ) {
+        guard let batches = batches(data.records) else {
+            log(entry, text: "the leader sent a damaged batch", fields: [("offset", "\(requested.offset)")])
+            return backOff(id, epoch: entry.epoch)
+        }
+        followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
+        if entry.replica.log.needsBucketCheck {
+            entry.replica.log.markSeen()
+            service.node.environment.pool.run { [log = entry.replica.log] in log.removeUnseenMark() }
+        }
+        if var progress = copies?[id, default: CopyProgress()] {
+            progress.record(end: requested.offset, leaderEnd: Offset(data.highWatermark), at: loop.now)
+            copies?[id] = progress
+            let bytes = batches.reduce(0) { $0 + $1.header.byteCount }
+            service.quotas.balance.record(bytes, rate: copyRate, speedup: progress.speedup, at: loop.now)
+        }
+        if entry.isThrottled {
+            service.quotas.follower.record(batches.reduce(0) { $0 + $1.header.byteCount }, at: loop.now)
+        }
+        let received = ReplicatedBatches(
+            batches: batches, epoch: entry.epoch, highWatermark: Offset(data.highWatermark),
+            startOffset: Offset(data.logStartOffset))
+        let fetcher = Confined(self, to: loop)
+        let start = entry.replica.log.startOffset
+        beginAppend()
+        entry.replica.replicate(received, on: loop) { result in
+            fetcher.value.appended(received, of: id, entry: entry, result: result)
+            if entry.replica.log.startOffset > start { fetcher.value.hasUnrecordedStarts = true }
+            fetcher.value.finishAppend()
+        }
+    }
+
+    private func appended(
+        _ received: ReplicatedBatches, of id: TopicIdPartition, entry: FollowedPartition, result: FollowerResult
+    ) {
+        switch result {
+        case .done, .outdated: break
+        case .misplaced:
+            if let base = baseOffsetBelowEnd(entry.replica.log, received: received) {
+                return restartLog(id, entry: entry, received: received, at: base)
+            }
+            let sent =
+                received.batches.first.map { "\($0.header.baseOffset) of epoch \($0.header.leaderEpoch)" } ?? "nothing"
+            log(
+                entry, text: "the leader sent a batch that does not continue the log",
+                fields: [("end", "\(entry.replica.log.endOffset)"), ("epoch", "\(entry.epoch)"), ("batch", sent)])
+            backOff(id, epoch: entry.epoch)
+        case .failed(let error), .retrying(let error):
+            log(entry, text: "cannot append", fields: [("reason", "\(error)")])
+            backOff(id, epoch: entry.epoch)
+        }
+    }
+
+    /// Returns the base offset of the first batch if the log is empty and its end lies inside the batch. That happens
+    /// when the leader's log start offset lies inside a batch.
+    private func baseOffsetBelowEnd(_ log: PartitionLog, received: ReplicatedBatches) -> Offset? {
+        guard let first = received.batches.first?.header, log.startOffset == log.endOffset,
+            first.baseOffset < log.endOffset, first.lastOffset >= log.endOffset
+        else { return nil }
+        return first.baseOffset
+    }
+
+    /// Restarts the log at the base offset of the batch, then appends it. The leader returns this batch for every fetch
+    /// from the present end.
+    private func restartLog(
+        _ id: TopicIdPartition, entry: FollowedPartition, received: ReplicatedBatches, at base: Offset
+    ) {
+        followed[id]?.isLogChanging = true
+        let completion = logChangeCompletion(for: id, entry: entry) { _, _ in }
+        let loop = loop
+        entry.replica.truncateFully(
+            startingAt: base, in: entry.epoch, pool: service.node.environment.pool, on: loop,
+            checkpoint: checkpoint(entry)
+        ) { result in
+            guard case .done = result else { return completion(result) }
+            entry.replica.replicate(received, on: loop, completion: completion)
+        }
+    }
+
+    /// Returns the complete batches; nil if one is damaged. An incomplete batch at the end is fetched again.
+    private func batches(_ records: RecordsField) -> [RecordBatch]? {
+        var batches: [RecordBatch] = []
+        for batch in RecordBatchSequence(records.slice ?? .empty) {
+            guard batch.header.isPlausible, batch.hasValidChecksum else { return nil }
+            batches.append(batch)
+        }
+        return batches
+    }
+
+    fileprivate func log(_ entry: FollowedPartition, text: String, fields: [(String, String)]) {
+        service.node.logger.error(
+            "replica", message: text, fields: [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")] + fields)
+    }
+
+    // MARK: Truncation
+
+    private func truncate(
+        _ id: TopicIdPartition, entry: FollowedPartition, to diverging: (epoch: LeaderEpoch, end: Offset)
+    ) {
+        truncate(id, entry: entry) { log in
+            PartitionFollower.truncationOffset(log.epochs, end: log.endOffset, diverging: diverging)
+        }
+    }
+
+    private func truncate(
+        _ id: TopicIdPartition, entry: FollowedPartition, to target: @escaping @Sendable (PartitionLog) -> Offset
+    ) {
+        let before = entry.replica.log.endOffset
+        let committed = entry.replica.highWatermark
+        followed[id]?.isLogChanging = true
+        entry.replica.truncate(
+            to: target, in: entry.epoch, pool: service.node.environment.pool, on: loop, checkpoint: checkpoint(entry),
+            completion: logChangeCompletion(for: id, entry: entry) { fetcher, end in
+                let fields = [
+                    ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("from", "\(before)"),
+                    ("to", "\(end)"),
+                ]
+                // This happens only after an unclean election.
+                if end < committed {
+                    fetcher.service.node.logger.warning(
+                        "replica",
+                        message:
+                            "truncated committed records: an unclean election made a replica without them the leader",
+                        fields: fields
+                    )
+                } else {
+                    fetcher.service.node.logger.info(
+                        "replica", message: "truncated records that the leader does not have", fields: fields)
+                }
+            })
+    }
+
+    private func checkpoint(_ entry: FollowedPartition) -> @Sendable () throws(StorageError) -> Void {
+        let replicas = service.local
+        let id = entry.replica.id
+        return { () throws(StorageError) in try replicas.writeCheckpoints(ofLog: id) }
+    }
+
+    /// Returns the completion of a truncation or restart of the log. It lets the partition fetch again.
+    private func logChangeCompletion(
+        for id: TopicIdPartition, entry: FollowedPartition, done: @escaping (ReplicaFetcher, Offset) -> Void
+    ) -> @Sendable (FollowerResult) -> Void {
+        let fetcher = Confined(self, to: loop)
+        let done = Confined(done, to: loop)
+        return { result in
+            let fetcher = fetcher.value
+            guard fetcher.current(id, epoch: entry.epoch) != nil else {
+                // The replica has another role by now, but its log is unusable.
+                if case .failed(let error) = result, entry.replica.log.needsTruncationRetry {
+                    fetcher.service.quarantine(entry.replica, reason: error)
+                }
+                return
+            }
+            if case .retrying(let error) = result {
+                return fetcher.log(
+                    entry, text: "cannot truncate the log yet; trying again", fields: [("reason", "\(error)")])
+            }
+            fetcher.followed[id]?.isLogChanging = false
+            fetcher.hasUnrecordedStarts = true
+            switch result {
+            case .done(let end): done.value(fetcher, end)
+            case .outdated, .misplaced: break
+            case .failed(let error), .retrying(let error):
+                fetcher.log(entry, text: "cannot truncate the log", fields: [("reason", "\(error)")])
+                fetcher.backOff(id, epoch: entry.epoch)
+                if entry.replica.log.needsTruncationRetry { fetcher.service.quarantine(entry.replica, reason: error) }
+            }
+            fetcher.startRound()
+        }
+    }
+
+    // MARK: Restart of the log
+
+    /// Handles OFFSET_OUT_OF_RANGE: the leader has deleted the next records or, after an unclean election, never had
+    /// them.
+    private func restartFromLeader(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isLogChanging = true
+        requestOffset(id, entry: entry, edge: .end) { end, _ in
+            if end < entry.replica.log.endOffset { return self.truncate(id, entry: entry) { _ in end } }
+            self.requestOffset(id, entry: entry, edge: .start) { start, _ in
+                guard start > entry.replica.log.endOffset else {
+                    self.followed[id]?.isLogChanging = false
+                    return self.backOff(id, epoch: entry.epoch)
+                }
+                entry.replica.truncateFully(
+                    startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
+                    checkpoint: self.checkpoint(entry),
+                    completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
+                        fetcher.service.node.logger.info(
+                            "replica", message: "restarted the log at the leader's log start offset",
+                            fields: [
+                                ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)"),
+                            ])
+                    })
+            }
+        }
+    }
+
+    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE. The leader has all that the log needs to begin behind the bucket's
+    /// records, so this works while the bucket is away.
+    private func restartBehindBucket(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isLogChanging = true
+        let skipsUploaded = service.setting("follower.fetch.last.tiered.offset.enable").map(isTrue) ?? false
+        requestOffset(id, entry: entry, edge: skipsUploaded ? .lastBeginning : .firstBeginning) { _, bytes in
+            guard let beginning = try? LogBeginning(decoding: bytes), beginning.offset > entry.replica.log.endOffset
+            else {
+                return self.giveUpRequest(id, entry: entry)
+            }
+            entry.replica.restart(
+                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
+                checkpoint: self.checkpoint(entry),
+                completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
+                    fetcher.service.node.logger.info(
+                        "replica", message: "restarted the log behind the records in the bucket",
+                        fields: [
+                            ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)"),
+                        ])
+                })
+        }
+    }
+
+    private func giveUpRequest(_ id: TopicIdPartition, entry: FollowedPartition) {
+        followed[id]?.isLogChanging = false
+        backOff(id, epoch: entry.epoch)
+        startRound()
+    }
+
+    /// Requests an offset from the leader. After an error the partition waits for `replica.fetch.backoff.ms`.
+    private func requestOffset(
+        _ id: TopicIdPartition, entry: FollowedPartition, edge: LogEdge,
+        completion: @escaping (Offset, _ beginning: ByteSlice) -> Void
+    ) {
+        let request = ListOffsetsRequest {
+            $0.replicaId = service.node.nodeId.rawValue
+            $0.topics = [
+                ListOffsetsRequest.ListOffsetsTopic {
+                    $0.name = entry.replica.id.topic
+                    $0.partitions = [
+                        ListOffsetsRequest.ListOffsetsPartition {
+                            $0.partitionIndex = id.partition
+                            $0.currentLeaderEpoch = entry.epoch.rawValue
+                            $0.timestamp = edge.rawValue
+                        }
+                    ]
+                }
+            ]
+        }
+        channel?.send(request, timeout: settings.timeout) { [weak self] result in
+            guard let self, self.current(id, epoch: entry.epoch) != nil else { return }
+            let data = (try? result.get())?.topics.first?.partitions.first
+            guard let data, !data.errorCode.isError, data.offset >= 0 else {
+                return self.giveUpRequest(id, entry: entry)
+            }
+            completion(Offset(data.offset), data.beginning)
+        }
+    }
+}

@@ -1,0 +1,86 @@
+// Converts a topic's configuration to the settings of its logs, and reports the state of the replicas.
+
+package import Basics
+import Configuration
+package import Log
+package import Partitions
+import Synchronization
+
+/// Offsets of a replica, for tools and tests.
+package struct ReplicaStatus: Sendable {
+    package var id: TopicPartition
+    package var startOffset: Offset
+    package var endOffset: Offset
+    package var highWatermark: Offset
+    /// Records below are durable.
+    package var recoveryPoint: Offset
+}
+
+extension ReplicaService {
+    /// All replicas, sorted, for tools and tests.
+    package var partitions: [Partition] { local.all().map(\.partition) }
+
+    /// The metadata log, for tools and tests.
+    package var metadataLog: PartitionLog { local.metadata }
+
+    /// The offsets of all replicas, sorted.
+    package var replicaStatus: [ReplicaStatus] {
+        local.all().map { entry in
+            let log = entry.partition.log
+            return ReplicaStatus(
+                id: entry.id, startOffset: log.startOffset, endOffset: log.endOffset,
+                highWatermark: entry.partition.highWatermark,
+                recoveryPoint: log.recoveryPoint)
+        }
+    }
+}
+
+extension LogConfiguration {
+    /// The settings for the log of `partition`.
+    init(_ topic: TopicConfiguration, of partition: TopicPartition, topicId: Uuid) {
+        self.init()
+        // An FNV-1a hash: it differs between partitions and stays the same after a restart.
+        jitterSeed = partition.description.utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        hasDeletePolicy = topic.hasDeletePolicy
+        isCompacted = topic.isCompacted
+        retentionMilliseconds = topic.retentionMilliseconds
+        retentionBytes = topic.retentionBytes
+        fileDeleteDelay = .milliseconds(topic.fileDeleteDelayMilliseconds)
+        deleteRetentionMilliseconds = topic.deleteRetentionMilliseconds
+        cleanableRatio = topic.cleanableRatio
+        compactionLagMilliseconds = topic.compactionLagMilliseconds
+        compactionLagMaxMilliseconds = topic.compactionLagMaxMilliseconds
+        segmentBytes = topic.segmentBytes
+        // Compaction skips the active segment, so the segment must end before its records reach the maximum lag
+        // (KIP-354).
+        let maxAge = topic.isCompacted ? topic.compactionLagMaxMilliseconds : .max
+        segmentAge = .milliseconds(min(topic.segmentMilliseconds, maxAge))
+        segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
+        segmentIndexBytes = topic.segmentIndexBytes
+        indexIntervalBytes = topic.indexIntervalBytes
+        guard let tiering = topic.tiering else { return }
+        remoteId = tiering.id(topicId)
+        // Only whole segments leave the disk.
+        segmentBytes = min(segmentBytes, PartitionLog.maxObjectBytes)
+        segmentAge = min(segmentAge, .milliseconds(tiering.rollMilliseconds))
+    }
+}
+
+extension SyncPolicy {
+    /// The sync policy of a topic.
+    init(_ topic: TopicConfiguration) {
+        self.init(
+            maxRecords: topic.flushRecords,
+            maxAge: topic.flushMilliseconds == .max ? nil : .milliseconds(topic.flushMilliseconds))
+    }
+}
+
+extension SpacePriority {
+    init(topic: String) {
+        if topic == TopicName.shareState {
+            self = .acknowledgement
+        } else {
+            self = TopicName.isInternal(topic) && TopicName.day(ofDelayed: topic) == nil ? .coordinator : .producer
+        }
+    }
+}

@@ -1,0 +1,256 @@
+// Saves what a restore needs besides records. Each broker writes its coordinators' offsets. One broker writes the topic
+// and cluster descriptions, and purges the objects of deleted or untiered topics.
+//
+// A deleted topic is marked, and purged after `martlet.remote.purge.delay.ms`. A topic that is merely unknown is
+// reported but never purged, because the metadata might be outdated.
+//
+// Owner: loop 0.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Controller
+import DataPath
+import Environment
+import Log
+import MetadataService
+import Peers
+import ReplicaManagement
+
+final class Catalog {
+    private typealias Removal = TieringConfiguration.Removal
+
+    private static let clustersKept = 24
+
+    private unowned let service: BucketService
+    private var describing = TieredReplica.TaskSlot()
+    private var saving = TieredReplica.TaskSlot()
+    /// Digests of what this process has written, by name.
+    private var written: [String: UInt64] = [:]
+    /// The deletion time in each topic description; nil if it has none.
+    private var deletionTimes: [Uuid: Timestamp?] = [:]
+    /// The time in the name of the latest cluster description that this process has written or seen.
+    private var latestDescription = Timestamp.none
+    private var lastRound = Instant(nanoseconds: .min)
+    private(set) var unknownCount = 0
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var bucket: BucketClient { service.bucket }
+    private var image: ClusterImage { service.context.view.image }
+    private var interval: Duration { service.interval(part: 12, atMost: .seconds(300)) }
+
+    func updateView() {
+        let view = service.context.view
+        guard !view.changed.isEmpty || !view.changes.groups.isEmpty || view.changes.hasClusterSettings else { return }
+        describing.next = min(describing.next, lastRound + min(interval, .seconds(5)))
+    }
+
+    func reset() {
+        written = [:]
+        describing.next = service.now
+        saving.next = service.now
+    }
+
+    func check() {
+        guard service.ownership.state == .own, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
+        if !service.tieredTopics.isEmpty, bucket.isReady(.write), saving.take(at: service.now) {
+            saveOffsets { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
+        }
+        guard service.ownership.isKeeper else {
+            // Another broker writes them meanwhile.
+            if !deletionTimes.isEmpty || written["cluster"] != nil {
+                written = [:]
+                deletionTimes = [:]
+                unknownCount = 0
+            }
+            return
+        }
+        guard describing.take(at: service.now) else { return }
+        lastRound = service.now
+        describing.next = service.now + interval
+        describe { [self] isWritten in
+            purgeDeletedTopics { [self] isDone in
+                describing.end(
+                    next: isWritten && isDone ? describing.next : min(describing.next, service.now + .seconds(1)))
+            }
+        }
+    }
+
+    /// A coordinator without offsets needs an object only to replace an earlier one.
+    private func saveOffsets(completion: @escaping (Bool) -> Void) {
+        bucket.list("offsets/", read: { name, _ in "offsets/" + name }) { [self] listed in
+            guard let existing = listed.map(Set.init) else { return completion(false) }
+            service.savedOffsets { [self] texts in
+                written = written.filter {
+                    !$0.key.hasPrefix("offsets/") || existing.contains($0.key) && texts[$0.key] != nil
+                }
+                write(texts.filter { $0.value != "[]" || existing.contains($0.key) }) { [self] isWritten in
+                    guard isWritten, service.ownership.isKeeper else { return completion(isWritten) }
+                    bucket.send(
+                        all: existing.filter(hasNoCoordinator).sorted().map(BucketRequest.delete)[...],
+                        completion: completion)
+                }
+            }
+        }
+    }
+
+    /// A restored cluster may have fewer coordinator partitions than the lost one, whose offsets would stay for ever.
+    private func hasNoCoordinator(_ name: String) -> Bool {
+        let topic = name.hasPrefix("offsets/groups-") ? CoordinatorTopic.groups : .shares
+        guard let index = name.split(separator: "-").last.flatMap({ Int($0) }) else { return false }
+        return index >= image.topic(named: topic.name)?.partitions.count ?? .max
+    }
+
+    /// Writes the texts that differ from the last ones of their names.
+    private func write(_ texts: [String: String], completion: @escaping (Bool) -> Void) {
+        let existing = written
+        service.context.runOnPool {
+            texts.map { (name: $0.key, body: ByteSlice(Array($0.value.utf8)), digest: stableHash($0.value.utf8)) }
+                .filter { existing[$0.name] != $0.digest }.sorted { $0.name < $1.name }
+        } completion: { [self] changed in
+            func next(_ index: Int) {
+                guard index < changed.count else { return completion(true) }
+                let (name, body, digest) = changed[index]
+                if name == "cluster" {
+                    latestDescription = max(
+                        service.context.node.wallClock, Timestamp(milliseconds: latestDescription.milliseconds + 1))
+                }
+                let key = name == "cluster" ? ObjectPrefix.cluster(at: latestDescription) : name
+                bucket.send(.put(key, body)) { [self] isWritten in
+                    written[name] = isWritten ? digest : nil
+                    if isWritten { next(index + 1) } else { completion(false) }
+                }
+            }
+            next(0)
+        }
+    }
+
+    private func describe(completion: @escaping (Bool) -> Void) {
+        guard bucket.isReady(.write) else { return completion(false) }
+        bucket.list(
+            "cluster/", read: { name, _ in Int64(name).flatMap { $0 < 1 << 60 ? Timestamp(milliseconds: $0) : nil } }
+        ) {
+            [self] times in
+            guard let times else { return completion(false) }
+            // Another broker or a copy of the cluster has written since, or the description is lost.
+            if times.last != latestDescription { written["cluster"] = nil }
+            if let last = times.last, last > latestDescription {
+                written = [:]
+                latestDescription = last
+            }
+            service.context.runOnPool({ [description = ClusterDescription(service)] in description.texts }) {
+                [self] texts in
+                written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
+                write(texts) { [self] isWritten in
+                    guard isWritten else { return completion(false) }
+                    let outdated = times.dropLast(Catalog.clustersKept - (times.last == latestDescription ? 0 : 1))
+                    bucket.send(
+                        all: outdated.map { BucketRequest.delete(ObjectPrefix.cluster(at: $0)) }[...],
+                        completion: completion)
+                }
+            }
+        }
+    }
+
+    // MARK: Deleted topics
+
+    private func removal(of id: Uuid) -> Removal? {
+        image.configuration(.broker, name: "")[TieringConfiguration.removalPrefix + "\(id)"].flatMap(Removal.init)
+    }
+
+    /// Reports whether no work remains for now.
+    private func purgeDeletedTopics(completion: @escaping (Bool) -> Void) {
+        guard bucket.isReady(.list), bucket.isReady(.delete) else { return completion(false) }
+        bucket.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
+            guard let listed else { return completion(false) }
+            let names = Set(listed.map { "topics/\($0)" })
+            written = written.filter { !$0.key.hasPrefix("topics/") || names.contains($0.key) }
+            let image = image
+            let prefix = TieringConfiguration.removalPrefix
+            let used = service.tieredTopics.compactMap { id in
+                image.topics[id].flatMap {
+                    TieringConfiguration.id(image.configuration(.topic, name: $0.name), topicId: id)
+                }
+            }
+            let removed = image.configuration(.broker, name: "").keys.filter { $0.hasPrefix(prefix) }.compactMap {
+                Uuid(String($0.dropFirst(prefix.count)))
+            }
+            let ids = Set(listed + removed).subtracting(used)
+            deletionTimes = deletionTimes.filter { ids.contains($0.key) }
+            var rest = ids.sorted()
+            var isDone = true
+            func next() {
+                guard let id = rest.popLast() else {
+                    unknownCount = deletionTimes.count { $0.value == nil && removal(of: $0.key) == nil }
+                    return completion(isDone)
+                }
+                advancePurge(id) { [self] in
+                    isDone = isDone && $0
+                    service.context.loop.runNext(next)
+                }
+            }
+            next()
+        }
+    }
+
+    /// Takes the next purge step for objects that no topic uses.
+    private func advancePurge(_ id: Uuid, completion: @escaping (Bool) -> Void) {
+        guard removal(of: id) != .purging else {
+            return service.ownership.isConfirmed ? purge(id, completion: completion) : completion(true)
+        }
+        guard let existing = deletionTimes[id], existing != nil || removal(of: id) == nil else {
+            return mark(id, completion: completion)
+        }
+        let delay = service.duration("martlet.remote.purge.delay.ms").wholeMilliseconds
+        guard let time = existing, service.local.maintenance.time().milliseconds - delay >= time.milliseconds else {
+            return completion(true)
+        }
+        // The controller refuses this if a restore has taken the objects.
+        service.alterClusterSetting(
+            TieringConfiguration.removalPrefix + "\(id)", operation: .set, value: Removal.purging.rawValue
+        ) { _ in completion(false) }
+    }
+
+    /// Reads a topic's deletion time, and sets it to now if the metadata has an unmarked deletion.
+    private func mark(_ id: Uuid, completion: @escaping (Bool) -> Void) {
+        bucket.send(.get("topics/\(id)"), expecting: [.notFound], read: \.body) { [self] result in
+            if case .failure(let error) = result, error.kind != .notFound { return completion(false) }
+            let description = (try? result.get()).flatMap { try? JsonReader.read($0) }
+            let time = description?["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
+            guard time == nil, removal(of: id) == .kept else {
+                deletionTimes[id] = .some(time)
+                return completion(time == nil)
+            }
+            var fields: [(String, Json)] = [("deleted", .int(service.local.maintenance.time().milliseconds))]
+            if case .object(let others)? = description { fields += others.map { ($0.name, Json($0.value)) } }
+            bucket.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).text.utf8)))) { [self] _ in
+                deletionTimes[id] = nil
+                completion(false)
+            }
+        }
+    }
+
+    /// Deletes one listing page of objects. When both prefixes are empty, removes the topic's description.
+    private func purge(
+        _ id: Uuid, directories: ArraySlice<String> = ["log", "facts"], completion: @escaping (Bool) -> Void
+    ) {
+        guard let directory = directories.first.map({ "\($0)/\(id)/" }) else {
+            return bucket.send(.delete("topics/\(id)")) { [self] isDeleted in
+                guard isDeleted else { return completion(false) }
+                service.context.logger.info(
+                    "bucket", message: "deleted the objects that a topic has given up", fields: [("id", "\(id)")])
+                service.alterClusterSetting(
+                    TieringConfiguration.removalPrefix + "\(id)", operation: .delete, value: nil, completion: completion
+                )
+            }
+        }
+        bucket.list(directory, maxCount: 1, read: { name, _ in BucketRequest.delete(directory + name) }) {
+            [self] found in
+            guard let found else { return completion(false) }
+            guard !found.isEmpty else { return purge(id, directories: directories.dropFirst(), completion: completion) }
+            bucket.send(all: found[...]) { _ in completion(false) }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+// The disk cache of downloaded chunks. Its files are unlinked on creation, so they disappear with their last reader or
+// after a crash.
+//
+// An unfinished chunk is protected from eviction for a while. Otherwise a consumer of many partitions would evict its
+// own chunks before reading them.
+//
+// Owner: loop 0.
+
+import Basics
+import Configuration
+import DataPath
+import Environment
+import Log
+import MetadataService
+import ReplicaManagement
+import Synchronization
+
+final class ChunkCache {
+    private static let protectionTime = Duration.seconds(10)
+    private static let lifetime = Duration.seconds(300)
+    /// One replica's fully read chunks may fill an eighth of the cache, for slower consumers.
+    private static let consumedShareDivisor = 8
+    private static let maxMetadataBytes = 16 << 20
+    /// Guards the temporary file name between creation and unlinking.
+    private static let naming = Mutex(())
+
+    private unowned let service: BucketService
+    private var chunks: [(cached: ChunkCacheEntry, owner: RemoteLog)] = []
+    /// Includes downloads in progress.
+    private(set) var byteCount = 0
+    private var count = 0
+    /// Each chunk uses a file descriptor.
+    private let maxCount: Int
+    private var metadata = Deque<(name: ObjectName, byteCount: Int, owner: RemoteLog)>()
+    private var metadataBytes = 0
+
+    init(_ service: BucketService) {
+        self.service = service
+        maxCount = max(4, service.context.node.configuration.int("martlet.open.segments.max") / 4)
+    }
+
+    /// The log directory with the most free space.
+    private var directory: LogDirectory? {
+        service.local.directories.filter { !$0.health.isOffline }
+            .max { $0.health.freeBytes.load(ordering: .relaxed) < $1.health.freeBytes.load(ordering: .relaxed) }
+    }
+
+    /// Reserves space for a chunk, and returns its directory; nil if the cache is full. Half of the free disk space is
+    /// left for producers.
+    func reserve(_ size: Int) -> String? {
+        guard let directory else { return nil }
+        let free = directory.health.freeBytes.load(ordering: .relaxed) - directory.health.limits.throttle
+        let limit = min(service.context.replicas.dynamicInt("martlet.remote.cache.bytes"), free / 2 + byteCount / 2)
+        while count > 0, byteCount + size > limit || count >= maxCount {
+            let spare = chunks.indices.first {
+                chunks[$0].cached.chunk.isConsumed.load(ordering: .relaxed) || age($0) >= ChunkCache.protectionTime
+            }
+            guard let spare else { return nil }
+            remove(spare)
+        }
+        guard
+            directory.health.limits.verdict(free: directory.health.freeBytes.load(ordering: .relaxed) - size)
+                != .refused
+        else {
+            service.bucket.record(
+                BucketError(.localFailure, detail: "\(directory.path) has no room for records from the bucket"),
+                of: .read, topic: "")
+            return nil
+        }
+        byteCount += size
+        count += 1
+        return directory.path
+    }
+
+    /// Replaces a reservation with the downloaded chunk, or releases it after a failure.
+    func fill(_ size: Int, with chunk: ChunkCacheEntry?, of owner: RemoteLog) {
+        byteCount -= size
+        count -= 1
+        guard let chunk else { return }
+        byteCount += chunk.chunk.byteCount
+        count += 1
+        chunks.append((chunk, owner))
+        owner.state.withLock { $0.chunks.append(chunk) }
+        evictConsumed(of: owner)
+    }
+
+    /// Without this, a long scan would fill the cache with consumed chunks, and the kernel would write them all to
+    /// disk.
+    private func evictConsumed(of owner: RemoteLog) {
+        var consumed = owner.state.withLock { $0.chunks.filter { $0.chunk.isConsumed.load(ordering: .relaxed) } }
+        consumed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
+        var allowance =
+            service.context.replicas.dynamicInt("martlet.remote.cache.bytes") / ChunkCache.consumedShareDivisor
+        // Always keep the latest chunk, which identifies a sequential reader.
+        for old in consumed.dropFirst() {
+            allowance -= old.chunk.byteCount
+            if allowance < 0, let index = chunks.firstIndex(where: { $0.cached === old }) { remove(index) }
+        }
+    }
+
+    private func age(_ index: Int) -> Duration {
+        service.now - Instant(nanoseconds: chunks[index].cached.lastUse.load(ordering: .relaxed))
+    }
+
+    private func remove(_ index: Int) {
+        let (cached, owner) = chunks.remove(at: index)
+        byteCount -= cached.chunk.byteCount
+        count -= 1
+        owner.state.withLock { $0.chunks.removeAll { $0 === cached } }
+        // Closing the file frees its pages, which is too slow for the event loop.
+        let last = Handover(cached)
+        service.context.node.environment.pool.run { _ = last.take() }
+    }
+
+    /// Evicts idle chunks, almost immediately if a disk is low on space.
+    func removeUnused() {
+        guard !chunks.isEmpty else { return }
+        let limit =
+            service.local.directories.contains(where: \.health.lacksSpace) ? Duration.seconds(1) : ChunkCache.lifetime
+        for index in chunks.indices.reversed() where age(index) >= limit { remove(index) }
+    }
+
+    func removeAll() { for index in chunks.indices.reversed() { remove(index) } }
+
+    func insert(_ found: RemoteSegmentMetadata, of name: ObjectName, owner: RemoteLog) {
+        while metadataBytes + found.byteCount > ChunkCache.maxMetadataBytes, let oldest = metadata.popFirst() {
+            metadataBytes -= oldest.byteCount
+            oldest.owner.state.withLock { $0.metadata[oldest.name] = nil }
+        }
+        metadataBytes += found.byteCount
+        metadata.append((name, found.byteCount, owner))
+        owner.state.withLock { $0.metadata[name] = found }
+    }
+
+    /// Creates an unlinked file. Runs on the pool.
+    static func makeFile(in directory: String, fileSystem: any FileSystem) -> Result<any File, FileError> {
+        naming.withLock { _ in
+            Result { () throws(FileError) in
+                let file = try fileSystem.open(directory + "/bucket-piece.tmp", mode: .replace)
+                try fileSystem.remove(directory + "/bucket-piece.tmp")
+                return file
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+// Serializes the metadata that a restore needs as JSON, without secrets. `Docs/data-files.md` lists the fields.
+
+import Acl
+import Balance
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import DataPath
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+struct ClusterDescription {
+    private let image: ClusterImage
+    private let node: NodeConfiguration
+    private let isConfirmed: Bool
+
+    init(_ service: BucketService) {
+        image = service.context.view.image
+        node = service.context.node.configuration
+        isConfirmed = service.ownership.isConfirmed
+    }
+
+    /// Each tiered topic's description by object name, and the cluster's under `cluster`.
+    var texts: [String: String] {
+        var texts: [String: String] = [:]
+        var others: [Json] = []
+        for topic in image.topics.values.sorted(by: { $0.name < $1.name }) where !TopicName.isInternal(topic.name) {
+            if let id = TieringConfiguration.id(image.configuration(.topic, name: topic.name), topicId: topic.id) {
+                texts["topics/\(id)"] = describe(topic).text
+            } else {
+                others.append(describe(topic))
+            }
+        }
+        texts["cluster"] = cluster(others).text
+        return texts
+    }
+
+    func describe(_ topic: TopicImage) -> Json {
+        let first = topic.partitions[0]
+        return .object([
+            ("name", .string(topic.name)), ("partitions", .int(topic.partitions.count)),
+            ("replicas", .int((first?.replicas.count ?? 1) - (first?.adding.count ?? 0))),
+            ("settings", settings(.topic, name: topic.name)), ("inherited", inheritedSettings(of: topic)),
+        ])
+    }
+
+    /// The broker defaults that decide whether records are kept. The nodes of a restored cluster may have others.
+    private func inheritedSettings(of topic: TopicImage) -> Json {
+        let own = image.configuration(.topic, name: topic.name)
+        guard TieringConfiguration.isEnabled(own) else { return .object([]) }
+        let layers = TopicLayers(
+            topic: own, brokerDynamic: image.configuration(.broker, name: String(node.nodeId)),
+            clusterDynamic: image.configuration(.broker, name: ""), node: node)
+        let keys = ["local.retention.bytes", "local.retention.ms", "retention.bytes", "retention.ms"]
+        return .object(keys.filter { own[$0] == nil }.map { ($0, .optional(layers[$0])) })
+    }
+
+    /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a copy.
+    private var identity: [(String, Json)] {
+        let settings = image.configuration(.broker, name: "")
+        let prefix = TieringConfiguration.removalPrefix
+        let deleted = settings.keys.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+        let tiered = image.topics.values.compactMap {
+            TieringConfiguration.id(image.configuration(.topic, name: $0.name), topicId: $0.id)?.description
+        }
+        let lists = [
+            ("tiered", tiered), ("deleted", deleted),
+            ("writers", isConfirmed ? TieringConfiguration.writers(in: settings) : []),
+        ]
+        return lists.map { name, ids in (name, .array(ids.sorted().map { .string($0) })) }
+    }
+
+    private func settings(_ kind: ConfigurationResource.Kind, name: String) -> Json {
+        // Throttles name brokers, and belong to moves that a restored cluster does not have.
+        let kept = image.configuration(kind, name: name).filter { key, _ in
+            !TieringConfiguration.isInternalState(key) && !key.hasSuffix(".throttled.replicas")
+                && !(kind == .broker && KeyTable.broker.isSecret(key))
+        }
+        return .object(kept.sorted { $0.key < $1.key }.map { ($0.key, .string($0.value)) })
+    }
+
+    private func cluster(_ topics: [Json]) -> Json {
+        let groups = image.configurations.keys.filter { $0.kind == .group }.map(\.name)
+            .filter { !DefinitionShard.isShard($0) && $0 != BalanceLedger.group }.sorted()
+        let rules = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
+            guard case .accessControlEntry(let rule) = record else { return nil }
+            return .object([
+                ("resourceType", .int(rule.resourceType)), ("resourceName", .string(rule.resourceName)),
+                ("patternType", .int(rule.patternType)), ("principal", .string(rule.principal)),
+                ("host", .string(rule.host)),
+                ("operation", .int(rule.operation)), ("permissionType", .int(rule.permissionType)),
+            ])
+        }
+        let quotas = image.quotas.sorted.map { entity, values in
+            Json.object([
+                ("entity", .object(entity.sorted.map { ($0.type, .optional($0.name)) })),
+                ("values", .object(values.map { ($0.key, .string("\($0.value)")) })),
+            ])
+        }
+        return .object(
+            [
+                ("topics", .array(topics)), ("settings", settings(.broker, name: "")),
+                ("groups", .object(groups.map { ($0, settings(.group, name: $0)) })),
+                ("acls", .array(rules)), ("quotas", .array(quotas)),
+                ("users", .array(Set(image.scramCredentials.map(\.name)).sorted().map { .string($0) })),
+                ("hasAmqp", .bool(!image.definitionShards.isEmpty)), ("nextProducerId", .int(image.nextProducerId)),
+            ] + identity)
+    }
+}

@@ -1,0 +1,129 @@
+// Deletes the objects below the log start offset once all in-sync replicas know that offset. Otherwise the next leader
+// could expect records that are gone.
+//
+// It first writes a start mark, by which a restore tells deleted records from lost ones. It then deletes the data
+// objects, and finally their metadata objects, including those left by failed uploads.
+//
+// Owner: loop 0.
+
+import Basics
+import Bytes
+import DataPath
+import Environment
+import Log
+import Monitoring
+import Partitions
+import Synchronization
+
+final class Deletions {
+    private static let maxRunning = 4
+    private static let objectsAtOnce = 100
+
+    private unowned let service: BucketService
+    private var due = Deque<TieredReplica>()
+    private var runningCount = 0
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var bucket: BucketClient { service.bucket }
+
+    func visit(_ entry: TieredReplica) {
+        let (list, missing, unreadable) = entry.remote.state.withLock { ($0.list, $0.missing, $0.unreadable) }
+        guard let list else { return }
+        let start = entry.log.startOffset
+        let deleted = list.objects(below: start)
+        entry.sizes.objects = list.count
+        entry.sizes.deletedObjects = deleted.count
+        entry.sizes.deletedBytes = deleted.reduce(0) { $0 + $1.size }
+        func count(_ ranges: [Range<Offset>]) -> Int {
+            ranges.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
+        }
+        entry.sizes.missing = count(missing)
+        entry.sizes.unreadable = count(unreadable)
+        guard !mayBeInferred(start, list: list, entry: entry) else { return }
+        let hasWork = !deleted.isEmpty && service.ownership.isConfirmed
+        if needsMark(start, entry: entry) {
+            guard hasWork || entry.nextStartMark <= service.now,
+                service.writers.isReady(for: entry) || bucket.isFailing(.write)
+            else { return }
+        } else if !hasWork {
+            return
+        }
+        if entry.deleting.take(at: service.now) { due.append(entry) }
+    }
+
+    /// A log that was restored from the objects of an older release starts at the first one that was listed. Earlier
+    /// ones that show up later stay, until retention or an operator moves the start.
+    private func mayBeInferred(_ start: Offset, list: ObjectList, entry: TieredReplica) -> Bool {
+        guard start == entry.initialStart, start > entry.startMarks.last?.offset ?? .zero,
+            let first = list.object(holding: start)?.name
+        else { return false }
+        return first.writer == nil && first.base == start
+    }
+
+    private func needsMark(_ start: Offset, entry: TieredReplica) -> Bool {
+        let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
+        // Also replace a mark from an abandoned log history.
+        guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
+        return start > mark.offset
+    }
+
+    func begin() {
+        while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
+            service.ownership.isFreshlyOwn(),
+            let entry = due.popFirst()
+        {
+            guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
+            let start = leader.confirmedStart(localStart: entry.log.startOffset)
+            runningCount += 1
+            mark(start, entry: entry) { [self] in
+                guard service.ownership.isConfirmed else { return finish(entry) }
+                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry: entry)
+            }
+        }
+    }
+
+    /// Deletion continues if the mark cannot be written, because the store may be full.
+    private func mark(_ start: Offset, entry: TieredReplica, completion: @escaping () -> Void) {
+        guard needsMark(start, entry: entry), bucket.isReady(.write), service.writers.isReady(for: entry),
+            let epoch = entry.role.epoch,
+            epoch >= entry.startMarks.last?.epoch ?? epoch
+        else { return completion() }
+        var mark = StartMark(start, epoch: epoch)
+        mark.writer = service.writers.id
+        entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
+        bucket.send(.put(entry.remote.directory.start(mark), .empty), for: entry.topic) { isWritten in
+            if isWritten { entry.startMarks.append(mark) }
+            completion()
+        }
+    }
+
+    private func delete(_ objects: [ObjectList.Object], entry: TieredReplica) {
+        let directory = entry.remote.directory
+        let names = objects.map(\.name)
+        let marks = entry.startMarks.dropLast()
+        let requests =
+            names.map { BucketRequest.delete(directory.log($0)) } + marks.map { .delete(directory.start($0)) }
+        bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
+            guard isDone else { return finish(entry) }
+            entry.startMarks.removeAll(where: marks.contains)
+            guard let end = names.map(\.end).max() else { return finish(entry) }
+            bucket.list(directory.metadata, for: entry.topic, maxCount: 1, read: { name, _ in ObjectName(name) }) {
+                [self] metadata in
+                let requests = (metadata ?? []).filter { $0.end <= end && service.writers.filter($0.writer) }.map {
+                    BucketRequest.delete(directory.metadata($0))
+                }
+                bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
+                    if isDone, metadata != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
+                    finish(entry)
+                }
+            }
+        }
+    }
+
+    private func finish(_ entry: TieredReplica) {
+        runningCount -= 1
+        entry.deleting.end(next: service.now + .milliseconds(500))
+        if due.count > 0 { service.context.loop.runNext { [weak self] in self?.begin() } }
+    }
+}

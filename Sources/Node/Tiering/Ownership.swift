@@ -1,0 +1,264 @@
+// Checks that the bucket belongs to this cluster. Two clusters with one ID, as after a disk copy, would delete each
+// other's records, and a broker with the wrong bucket would consider its records lost.
+//
+// The object `owner` holds a random token that is also in the cluster setting `martlet.remote.owner`. One broker, the
+// keeper, rotates it: it adds a new token to the setting, and then writes it with a conditional PUT. Only one of two
+// clusters can win, and neither deletes objects until that is decided. A restore rotates the token at once, which
+// fences the former cluster.
+//
+// Owner: loop 0.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Controller
+import DataPath
+import Environment
+import KafkaProtocol
+import MetadataService
+import ReplicaManagement
+
+final class Ownership {
+    enum State: Equatable {
+        /// The owner object has not been read yet.
+        case unknown
+        case own
+        /// The cluster has never written to the bucket.
+        case unclaimed
+        case foreign(word: String)
+        /// The cluster has written to a bucket, and this one has no owner.
+        case lacking
+    }
+
+    /// Marker in the token list: this cluster has written an owner object.
+    private static let claimed = "claimed"
+    private static let retainedTokenCount = 8
+    /// A deletion requires an ownership check at most this old.
+    private static let freshness = Duration.seconds(2)
+
+    private unowned let service: BucketService
+    /// The owner object's token and ETag. Nil before the first read; the token is nil if the object is missing.
+    private var found: (word: String?, tag: String)?
+    private var slot = TieredReplica.TaskSlot()
+    private var nextRotation: Instant?
+    private var parsed: (text: String, words: [String]) = ("", [])
+    private var ownerMismatchSince: Instant?
+    private var readAt = Instant(nanoseconds: .min)
+    /// When this process first saw the current token, or its absence.
+    private var unchangedSince: Instant?
+    private var hasSeenChange = false
+    /// The last token that this process tried to write.
+    private var ownToken: String?
+    /// This broker acts for a keeper that does not reach the bucket.
+    private var isDeputy = false
+    /// The store was found to lack conditional writes.
+    private var hasWarnedOfConditions = false
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var image: ClusterImage { service.context.view.image }
+    /// Cached, because every listing needs them.
+    private var ownerTokens: [String] {
+        let text = image.configuration(.broker, name: "")[TieringConfiguration.ownerKey] ?? ""
+        if text != parsed.text { parsed = (text, splitList(text)) }
+        return parsed.words
+    }
+    private var rotationInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
+
+    /// The position of this broker among the live ones that have a bucket.
+    private var rank: Int? {
+        image.brokers.values.filter { !$0.isFenced && $0.hasBucket }.map(\.id).sorted().firstIndex(
+            of: service.context.node.nodeId)
+    }
+
+    /// Whether this broker rotates the token and writes the catalog.
+    var isKeeper: Bool { rank.map { $0 == 0 || isDeputy } ?? false }
+
+    var isReadOnly: Bool { ownerTokens.contains(TieringConfiguration.readOnlyOwner) }
+    private var isTakingOver: Bool {
+        found?.word.map { ownerTokens.contains(TieringConfiguration.takeoverPrefix + $0) } ?? false
+    }
+
+    /// Whether this cannot be a copy that runs beside its original: the token has rotated in its favor, or nobody can
+    /// rotate it, as in a full store.
+    var isConfirmed: Bool {
+        state == .own && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
+    }
+
+    /// Whether a recent read has shown this cluster as the owner. If the last read is too old, this starts another one.
+    func isFreshlyOwn() -> Bool {
+        guard state == .own else { return false }
+        if service.now - readAt > Ownership.freshness / 2 { slot.next = min(slot.next, service.now) }
+        return service.now - readAt <= Ownership.freshness
+    }
+
+    var state: State {
+        guard let found else { return .unknown }
+        guard let token = found.word else { return ownerTokens.contains(Ownership.claimed) ? .lacking : .unclaimed }
+        return ownerTokens.contains(token) ? .own : .foreign(word: token)
+    }
+
+    var isRightBucket: Bool { state != .unknown && state != .lacking }
+
+    var problem: (cause: String, remedy: String, age: Duration)? {
+        // The metadata of this broker may be behind the bucket for a moment.
+        guard let age = ownerMismatchSince.map({ service.now - $0 - .seconds(5) }), age > .zero else { return nil }
+        let key = TieringConfiguration.ownerKey
+        guard case .foreign = state else {
+            return (
+                "it is not the one that this cluster has written to, so nothing is uploaded or deleted",
+                "correct its name and rsm.config.key.prefix; if its records are gone for good: martlet cluster unset \(key)",
+                age
+            )
+        }
+        return (
+            "another cluster with the same id owns it, so nothing is uploaded or deleted",
+            "if that cluster is gone for good: martlet cluster restore, with --keep-local if this cluster's own data is to stay; "
+                + "otherwise use another rsm.config.key.prefix",
+            age
+        )
+    }
+
+    func check() {
+        let now = service.now
+        let state = state
+        ownerMismatchSince =
+            [.own, .unknown, .unclaimed].contains(state) || isReadOnly ? nil : ownerMismatchSince ?? now
+        if let problem {
+            service.context.logger.warning(
+                "bucket", message: problem.cause, fields: [("help", problem.remedy)], atMostEvery: .seconds(60))
+        }
+        let isNeeded = !service.tieredTopics.isEmpty
+        if state != .own, isNeeded && !isReadOnly || isTakingOver {
+            slot.next = min(slot.next, now + .milliseconds(500))
+        }
+        guard service.bucket.isReady(.read), slot.take(at: now) else { return }
+        service.bucket.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) {
+            [self] result in
+            switch result {
+            case .success(let (token, tag)): record((token, tag), at: service.now)
+            case .failure(let error):
+                guard error.kind == .notFound else { return slot.end(next: service.now + .seconds(1)) }
+                record((nil, ""), at: service.now)
+            }
+            rotateToken(isNeeded) { [self] in slot.end(next: service.now + rotationInterval / 10) }
+        }
+    }
+
+    private func record(_ owner: (word: String?, tag: String), at time: Instant) {
+        let previous = exchange(&found, with: owner)
+        readAt = time
+        if let previous, previous.word != owner.word {
+            hasSeenChange = true
+            unchangedSince = time
+            isDeputy = isDeputy && owner.word == ownToken
+            if previous.word == nil { service.forgetContents() }
+        }
+        if unchangedSince == nil || owner.word == nil && service.tieredTopics.isEmpty { unchangedSince = time }
+        let allowance = (state == .own ? rotationInterval * 3 : .zero) + .seconds(10) * (rank ?? 0)
+        guard state == .own || state == .unclaimed || isTakingOver else {
+            unchangedSince = time
+            return
+        }
+        if rank ?? 0 > 0, time - (unchangedSince ?? time) > allowance { isDeputy = true }
+    }
+
+    private func rotateToken(_ isNeeded: Bool, completion: @escaping () -> Void) {
+        guard isKeeper, let found, state == .own || state == .unclaimed && isNeeded || isTakingOver, !isReadOnly,
+            service.bucket.isReady(.write)
+        else {
+            return completion()
+        }
+        if state == .own, !ownerTokens.contains(Ownership.claimed) {
+            return change(.append, ownerTokens: [Ownership.claimed]) { _ in completion() }
+        }
+        let old = ownerTokens.filter {
+            $0 != Ownership.claimed && $0 != found.word
+                && (state == .own || !$0.hasPrefix(TieringConfiguration.takeoverPrefix))
+        }.dropLast(Ownership.retainedTokenCount)
+        guard old.count < Ownership.retainedTokenCount else {
+            return change(.subtract, ownerTokens: Array(old)) { _ in completion() }
+        }
+        // A copy that is started waits longer than its original, so that the original keeps the bucket.
+        nextRotation = nextRotation ?? service.now + (state == .own ? rotationInterval * 2 : .zero)
+        guard nextRotation ?? .distantFuture <= service.now || state != .own else { return completion() }
+        var random = RandomSourceGenerator(service.context.node.environment.random)
+        let token = "\(Uuid.random(using: &random))"
+        change(.append, ownerTokens: [token]) { [self] isStored in
+            guard isStored else { return completion() }
+            ownToken = token
+            // Some releases of Ceph accept a tag only without its quotes.
+            let bareTag = String(decoding: found.tag.utf8.filter { $0 != UInt8(ascii: "\"") }, as: UTF8.self)
+            let conditions: [BucketRequest.Condition] =
+                found.word == nil ? [.absent] : [.unchanged(tag: found.tag), .unchanged(tag: bareTag)]
+            write(token, replacing: found.word, conditions: conditions[...], completion: completion)
+        }
+    }
+
+    /// Tries each condition while the store wrongly rejects it, and finally writes unconditionally. Two clusters can
+    /// then both succeed, but only the last finds its token at the next read.
+    private func write(
+        _ token: String, replacing old: String?, conditions: ArraySlice<BucketRequest.Condition>,
+        completion: @escaping () -> Void
+    ) {
+        if conditions.isEmpty, !exchange(&hasWarnedOfConditions, with: true) {
+            service.context.logger.warning(
+                "bucket", message: "the store rejects conditional writes, so the owner object is written without them")
+        }
+        let rejections: Set<BucketError.Kind> = conditions.isEmpty ? [] : [.conditionFailed, .notImplemented]
+        service.bucket.send(
+            .put("owner", ByteSlice(Array(token.utf8)), conditions.first), expecting: rejections, read: { _ in }
+        ) {
+            [self] result in
+            nextRotation = service.now + rotationInterval
+            guard case .failure(let error) = result, rejections.contains(error.kind) else { return completion() }
+            service.bucket.send(.get("owner"), expecting: [.notFound], read: { $0.body.prefix(64).string }) {
+                [self] current in
+                if case .failure(let error) = current, error.kind != .notFound { return completion() }
+                guard (try? current.get()) == old else { return completion() }
+                write(token, replacing: old, conditions: conditions.dropFirst(), completion: completion)
+            }
+        }
+    }
+
+    private func change(
+        _ operation: ConfigurationChange.Operation, ownerTokens: [String], completion: @escaping (Bool) -> Void
+    ) {
+        service.alterClusterSetting(
+            TieringConfiguration.ownerKey, operation: operation, value: ownerTokens.joined(separator: ","),
+            completion: completion)
+    }
+}
+
+extension BucketService {
+    /// Changes a cluster-wide setting, and reports whether the controller applied it.
+    func alterClusterSetting(
+        _ key: String, operation: ConfigurationChange.Operation, value: String?, completion: @escaping (Bool) -> Void
+    ) {
+        let request = IncrementalAlterConfigsRequest {
+            let change = IncrementalAlterConfigsRequest.AlterableConfig {
+                $0.name = key
+                $0.configOperation = operation.rawValue
+                $0.value = value
+            }
+            $0.resources = [
+                .init {
+                    $0.resourceType = ConfigurationResource.Kind.broker.rawValue
+                    $0.configs = [change]
+                }
+            ]
+        }
+        context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
+            guard !bucket.isClosed else { return }
+            let response = (try? result.get())?.responses.first
+            if let response, response.errorCode.isError, !response.errorCode.isRetriable {
+                let fields = [("key", key), ("reason", response.errorMessage ?? response.errorCode.message)]
+                context.logger.warning(
+                    "bucket", message: "the controller refuses a change of the cluster's settings", fields: fields,
+                    atMostEvery: .seconds(60))
+            }
+            completion(response?.errorCode == ErrorCode.none)
+        }
+    }
+}

@@ -1,0 +1,197 @@
+// Applies retention to tiered replicas: `local.retention.*` to uploaded segments, and, on leaders, `retention.*` to the
+// objects.
+//
+// A follower deletes only what its leader has uploaded, and only once it has the leader's log start offset. Otherwise
+// it could become leader with a gap at the start of its log. So it queries the last uploaded offset first, and the
+// start offset second.
+//
+// The leader's listing can be a day old, so each replica lists again right before it deletes what may be the last copy.
+//
+// Owner: loop 0.
+
+import Basics
+import DataPath
+import Environment
+import Log
+import Monitoring
+import Partitions
+import Peers
+import ReplicaManagement
+
+final class TieredRetention {
+    private static let queryInterval = Duration.seconds(1)
+    private static let checksAtOnce = 16
+
+    private typealias Expired = (entry: TieredReplica, records: UploadedRecords)
+
+    private unowned let service: BucketService
+    private var due: [TieredReplica] = []
+    private var isTrimming = false
+    /// Without ownership, the objects may hold another cluster's records.
+    private var ownsBucket = false
+    /// Followers that need to query their leader, by leader.
+    private var followers: [NodeId: [TieredReplica]] = [:]
+    private let checkInterval: Duration
+
+    init(_ service: BucketService) {
+        self.service = service
+        checkInterval = service.duration("log.retention.check.interval.ms")
+    }
+
+    func visit(_ entry: TieredReplica) {
+        let now = service.now
+        if let leader = entry.replica.follower?.leader, !entry.role.isLeader,
+            entry.uploadedEnd < entry.replica.highWatermark,
+            entry.uploadedEnd < entry.log.view.active.base || entry.trimming.next <= now, entry.querying.take(at: now)
+        {
+            followers[leader, default: []].append(entry)
+        }
+        if ownsBucket, entry.role.epoch != nil, entry.trimming.take(at: now) {
+            entry.trimming.next = now + checkInterval
+            due.append(entry)
+        }
+    }
+
+    func begin() {
+        ownsBucket = service.ownership.state == .own
+        for (leader, entries) in exchange(&followers, with: [:]).sorted(by: { $0.key < $1.key }) {
+            query(leader, about: entries)
+        }
+        if ownsBucket, !isTrimming, !due.isEmpty { trim(exchange(&due, with: [])) }
+    }
+
+    private func query(_ leader: NodeId, about entries: [TieredReplica]) {
+        let epochs = Dictionary(entries.map { ($0.replica.id, $0.role.epoch ?? .none) }) { $1 }
+        let peers = service.context.peers
+        let ids = epochs.keys.sorted()
+        peers.find(.lastUploaded, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] uploaded in
+            peers.find(.start, of: ids, at: leader, epochs: epochs, timeout: .seconds(10)) { [self] starts in
+                for entry in entries {
+                    entry.querying.end(next: service.now + TieredRetention.queryInterval)
+                    guard entry.isCurrent, let start = starts[entry.replica.id]?.offset else { continue }
+                    guard entry.log.startOffset >= start else { continue }
+                    entry.uploadedEnd =
+                        uploaded[entry.replica.id]?.offset.map { $0 + 1 } ?? entry.log.view.segments[0].base
+                }
+            }
+        }
+    }
+
+    private func trim(_ all: [TieredReplica]) {
+        let entries = all.filter(\.isCurrent)
+        let uploaded = entries.map {
+            UploadedRecords(
+                $0.replica, below: $0.uploadedEnd, truncationCount: $0.role.truncationCount, id: $0.role.id,
+                configuration: $0.configuration)
+        }
+        let lists = entries.map { (replica: $0.replica, list: $0.role.isLeader ? $0.remote.list : nil) }
+        let local = service.local
+        isTrimming = true
+        service.context.runOnPool {
+            let now = local.maintenance.time()
+            let sizes = lists.map { replica, list in
+                list.map { TieredRetention.applyRetention(to: $0, of: replica, now: now, local: local) }
+            }
+            return (sizes: sizes, ends: uploaded.map(local.expiredLocalEnd))
+        } completion: { [self] result in
+            var expired: [Expired] = []
+            for (index, entry) in entries.enumerated() {
+                entry.sizes.bytes = result.sizes[index] ?? entry.sizes.bytes
+                guard let end = result.ends[index] else { continue }
+                var records = uploaded[index]
+                records.end = end
+                expired.append((entry, records))
+            }
+            verify(expired[...], verified: []) { [self] verified in
+                let loop = service.context.loop
+                service.context.runOnPool({ local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
+                    isTrimming = false
+                    for entry in entries { entry.trimming.isTaken = false }
+                }
+            }
+        }
+    }
+
+    /// Reports the part of the expired records that a fresh listing shows.
+    private func verify(
+        _ expired: ArraySlice<Expired>, verified: [UploadedRecords], completion: @escaping ([UploadedRecords]) -> Void
+    ) {
+        guard !expired.isEmpty, service.bucket.isReady(.list) else {
+            for (entry, _) in expired { entry.trimming.next = service.now + TieredRetention.queryInterval }
+            return completion(verified)
+        }
+        let batch = expired.prefix(TieredRetention.checksAtOnce)
+        var verified = verified
+        var remaining = batch.count
+        for (entry, records) in batch {
+            findListedEnd(of: entry, expecting: records.end) { [self] end in
+                var listed = records
+                listed.end = min(end, records.end)
+                verified.append(listed)
+                if end < records.end { entry.trimming.next = min(entry.trimming.next, service.now + .seconds(10)) }
+                remaining -= 1
+                if remaining == 0 { verify(expired.dropFirst(batch.count), verified: verified, completion: completion) }
+            }
+        }
+    }
+
+    /// Reports the first local offset whose data or metadata object is missing.
+    private func findListedEnd(
+        of entry: TieredReplica, expecting expected: Offset, completion: @escaping (Offset) -> Void
+    ) {
+        let start = entry.log.localStartOffset
+        guard start < expected else { return completion(expected) }
+        let existing = entry.role.isLeader ? entry.remote.list : nil
+        let position = ObjectName.listPosition(existing?.object(holding: start)?.name.base ?? entry.verifiedBase)
+        let isTrusted = service.writers.filter
+        func list(_ directory: String, _ next: @escaping ([ObjectList.Object]) -> Void) {
+            service.bucket.list(directory, for: entry.topic, after: directory + position) { name, size in
+                ObjectName(name).flatMap {
+                    size > 0 && $0.end > start && isTrusted($0.writer) ? ObjectList.Object($0, size: size) : nil
+                }
+            } completion: { objects in
+                if let objects { next(objects) } else { completion(.none) }
+            }
+        }
+        list(entry.remote.directory.logs) { [self] objects in
+            list(entry.remote.directory.metadata) { [self] metadata in
+                let described = Set(metadata.map(\.name))
+                entry.incomplete.subtract(described)
+                let complete = ObjectList(objects.filter { described.contains($0.name) })
+                let end = complete.end(from: start)
+                entry.verifiedBase = complete.object(holding: start)?.name.base ?? .zero
+                if end < expected, entry.role.isLeader {
+                    entry.incomplete = Set(objects.map(\.name).filter { $0.base >= start }).subtracting(described)
+                    entry.listExpiry = service.now
+                    service.context.logger.warning(
+                        "bucket",
+                        message:
+                            "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
+                        fields: entry.fields + [("offset", "\(end)")], atMostEvery: .seconds(30))
+                }
+                completion(end)
+            }
+        }
+    }
+
+    /// Advances the log start offset past the expired objects, and returns the size of the rest. Runs on the pool.
+    private static func applyRetention(to list: ObjectList, of replica: Partition, now: Timestamp, local: LocalReplicas)
+        -> Int
+    {
+        let log = replica.log
+        let view = replica.log.view
+        let objects = list.segments(from: view.startOffset)
+        let uploadedEnd = objects.last?.end ?? .none
+        let bytes = objects.reduce(0) { $0 + $1.size }
+        let onlyLocal = log.segmentSizes.reduce(0) { $0 + ($1.base >= uploadedEnd ? $1.size : 0) }
+        var retention = Retention(
+            log.configuration, now: now, highWatermark: replica.highWatermark, startOffset: view.startOffset,
+            size: bytes + onlyLocal)
+        // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop
+        // retention.
+        let end = min(log.remote?.uploadedEnd(from: view.startOffset) ?? .none, list.end(from: view.localStartOffset))
+        let released = objects.prefix { $0.end <= end && retention.releases($0) }
+        if let last = released.last { local.advanceStart(of: replica, to: last.end) }
+        return bytes - released.reduce(0) { $0 + $1.size }
+    }
+}

@@ -1,0 +1,265 @@
+// Uploads leaders' records to the bucket, continuing where its objects end. A sealed segment is uploaded at once, and
+// the active segment's records before they are `martlet.remote.roll.ms` old.
+//
+// The metadata is uploaded first, then the data. An upload is complete once a listing shows the expected size.
+//
+// Owner: loop 0.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import DataPath
+import Environment
+import KafkaConnection
+import Log
+import MetadataService
+import Monitoring
+import Partitions
+import ReplicaManagement
+import Synchronization
+
+final class Uploads {
+    private static let maxRunning = 4
+    /// After this many attempts the upload is abandoned, and a later object covers its records.
+    private static let maxAttempts = 5
+
+    /// A lower quota is enforced by pauses between objects, so that no request lasts for hours.
+    private static let minRate = 1 << 20
+
+    private struct Upload {
+        let entry: TieredReplica
+        let object: ObjectUpload
+        /// When the end of the object was chosen.
+        let chosenAt: Instant
+        var attempts = 0
+        /// The PUTs have succeeded, and only the confirmation is missing.
+        var isWritten = false
+        /// Listings that did not show the object.
+        var missCount = 0
+    }
+
+    private unowned let service: BucketService
+    private var due = Deque<TieredReplica>()
+    /// Uploads to retry. They keep their names, so that no orphaned metadata accumulates.
+    private var failed = Deque<Upload>()
+    private var runningCount = 0
+    /// The pool checks one object at a time.
+    private var isChecking = false
+    private var quota = TransferQuota()
+    /// Set while the store accepts uploads that its listings do not show.
+    private var unconfirmed: (since: Instant, last: Instant, backoff: Backoff, retryAt: Instant)?
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var bucket: BucketClient { service.bucket }
+    private var rate: Int { service.context.replicas.dynamicInt("remote.log.manager.copy.max.bytes.per.second") }
+
+    func visit(_ entry: TieredReplica) {
+        if dueOffsets(of: entry) != nil, service.writers.isReady(for: entry), entry.uploading.take(at: service.now) {
+            due.append(entry)
+        }
+    }
+
+    /// The offsets to upload now. Only records below the last stable offset are final.
+    private func dueOffsets(of entry: TieredReplica) -> Range<Offset>? {
+        let view = entry.log.view
+        let stable = entry.replica.lastStableOffset
+        let now = service.now
+        let list = entry.remote.list
+        let (unreadable, flushEnd) = entry.remote.state.withLock { ($0.unreadable, $0.flush?.end ?? .none) }
+        var first = list?.end(from: view.localStartOffset) ?? view.localStartOffset
+        for damaged in unreadable where damaged.contains(first) { first = list?.end(from: damaged.upperBound) ?? first }
+        let sealed = view.segments.dropLast().reversed().prefix { $0.base >= first }
+        entry.sizes.pendingSegments = sealed.count
+        entry.sizes.pendingBytes = sealed.reduce(0) { $0 + $1.sealedSize }
+        if let list { entry.uploadedEnd = list.end(from: view.localStartOffset) }
+        guard first < stable, entry.configuration.isUploadEnabled else {
+            entry.pendingSince = nil
+            entry.activeSince = nil
+            entry.sizes.lateness = .zero
+            return nil
+        }
+        let roll = Duration.milliseconds(entry.configuration.rollMilliseconds)
+        let since = entry.pendingSince ?? now
+        entry.pendingSince = since
+        if stable > view.active.base, entry.activeSince?.base != view.active.base {
+            entry.activeSince = (view.active.base, now)
+        }
+        entry.sizes.lateness = max(.zero, now - since - roll)
+        guard let list else { return nil }
+        var age = now - since
+        if let leader = entry.replica.leader, first < leader.epochStart {
+            // An earlier leader received the record, so assume that it is as old as the last uploaded one.
+            let last = list.object(holding: first + -1)?.name.time.milliseconds ?? 0
+            age = max(age, .milliseconds(max(0, service.context.node.wallClock.milliseconds - last)))
+        }
+        let end =
+            first < flushEnd || age >= roll - min(roll / 10, .seconds(300)) ? stable : sealedEnd(view, limit: stable)
+        return first < end ? first..<end : nil
+    }
+
+    /// The end of the last segment that lies wholly below `limit`.
+    private func sealedEnd(_ view: PartitionLog.Published, limit: Offset) -> Offset {
+        view.segments.last { $0.base <= limit }?.base ?? .zero
+    }
+
+    func begin() {
+        // With a quota, a single upload at a time keeps the rate even.
+        while runningCount < (rate < .max ? 1 : min(Uploads.maxRunning, bucket.concurrency)), bucket.isReady(.write),
+            bucket.isReady(.list),
+            quota.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
+            service.ownership.state == .own
+        {
+            if let upload = failed.popFirst() {
+                runningCount += 1
+                send(upload)
+                continue
+            }
+            guard !isChecking, let entry = due.popFirst() else { return }
+            guard entry.isCurrent, service.writers.isReady(for: entry), let offsets = dueOffsets(of: entry) else {
+                entry.uploading.end(next: service.now)
+                continue
+            }
+            check(offsets, of: entry)
+        }
+    }
+
+    private func check(_ offsets: Range<Offset>, of entry: TieredReplica) {
+        let log = entry.log
+        let node = service.context.node
+        let chosenAt = service.now
+        let chunkBytes = node.configuration.int("martlet.remote.piece.bytes")
+        let random = node.environment.random.next()
+        let writer = service.writers.id
+        isChecking = true
+        runningCount += 1
+        service.context.runOnPool {
+            Result { () throws(StorageError) in try log.nextObject(of: offsets, chunkBytes: chunkBytes, random: random)
+            }
+        } completion: { [self] result in
+            isChecking = false
+            if case .failure(let error) = result, error != .closed {
+                node.logger.error(
+                    "bucket", message: "cannot read records for their upload",
+                    fields: entry.fields + [("reason", "\(error)")])
+            }
+            // Followers of an older release would delete their copies of skipped records.
+            if case .failure(.corrupt) = result, writer != nil { return skipDamage(in: offsets, of: entry) }
+            guard var object = try? result.get() else { return finish(entry, after: .seconds(10)) }
+            if let writer { object.name.sign(as: writer) }
+            send(Upload(entry: entry, object: object, chosenAt: chosenAt))
+            begin()
+        }
+    }
+
+    /// The records behind a damaged batch still need their backup. All replicas keep the skipped ones on disk.
+    private func skipDamage(in offsets: Range<Offset>, of entry: TieredReplica) {
+        service.context.runOnPool({ [log = entry.log] in log.endOfDamage(in: offsets) }) { [self] end in
+            entry.remote.state.withLock {
+                $0.unreadable.append(offsets.lowerBound..<end)
+                $0.unreadable.sort { $0.lowerBound < $1.lowerBound }
+            }
+            finish(entry, after: .zero)
+        }
+    }
+
+    private func send(_ upload: Upload) {
+        let entry = upload.entry
+        let object = upload.object
+        guard entry.isCurrent, object.name.end > entry.log.startOffset else { return finish(entry, after: .zero) }
+        guard !upload.isWritten else { return confirm(upload) }
+        let log = entry.log
+        let directory = entry.remote.directory
+        let count = entry.role.truncationCount
+        let batches = BucketRequest.Upload(object.file, range: object.range, bytesPerSecond: max(rate, Uploads.minRate))
+        {
+            log.view.truncationCount == count
+        }
+        quota.record(object.range.count, at: service.now)
+        var requests: [BucketRequest] = [
+            .put(directory.metadata(object.name), object.metadata.encoded),
+            .upload(directory.log(object.name), batches),
+        ]
+        // A topic that is deleted soon after its creation has no description yet.
+        if entry.remote.state.withLock({ $0.flush?.end ?? .none > object.name.base }),
+            let topic = service.context.view.image.topics[entry.replica.topicId]
+        {
+            let description = ClusterDescription(service).describe(topic).text
+            requests.insert(.put("topics/\(entry.role.id)", ByteSlice(Array(description.utf8))), at: 0)
+        }
+        bucket.send(all: requests[...], for: entry.topic) { [self] isWritten in
+            if isWritten { confirm(upload) } else { retry(upload) }
+        }
+    }
+
+    private func confirm(_ upload: Upload) {
+        let entry = upload.entry
+        let object = upload.object
+        bucket.list(entry.remote.directory.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) {
+            [self] sizes in
+            guard sizes != [object.range.count] else { return accept(upload) }
+            var upload = upload
+            if sizes != nil {
+                upload.missCount += 1
+                pauseAfterMiss(of: entry)
+            }
+            // Some listings are late, so the object is looked for twice before it is sent again.
+            upload.isWritten = sizes == nil || !upload.missCount.isMultiple(of: 2)
+            retry(upload)
+        }
+    }
+
+    private func pauseAfterMiss(of entry: TieredReplica) {
+        let now = service.now
+        var state =
+            unconfirmed ?? (now, now, Backoff(from: bucket.delays.lowerBound, to: bucket.delays.upperBound), now)
+        if state.retryAt <= now { state.retryAt = now + state.backoff.next() }
+        state.last = now
+        unconfirmed = state
+        let error = BucketError(.unconfirmed)
+        service.context.logger.warning(
+            "bucket", message: "\(error.cause); retrying", fields: entry.fields + [("help", error.remedy)],
+            atMostEvery: .seconds(30))
+    }
+
+    var problem: (cause: String, remedy: String, age: Duration)? {
+        guard let unconfirmed, service.now < unconfirmed.retryAt + .seconds(90) else { return nil }
+        return (BucketError(.unconfirmed).cause, BucketError(.unconfirmed).remedy, unconfirmed.last - unconfirmed.since)
+    }
+
+    private func retry(_ upload: Upload) {
+        var upload = upload
+        if !upload.isWritten { upload.attempts += 1 }
+        guard upload.attempts < Uploads.maxAttempts else {
+            // The upload may have succeeded despite the errors.
+            upload.entry.listExpiry = service.now
+            return finish(upload.entry, after: .seconds(1))
+        }
+        // The next tick sends it again.
+        runningCount -= 1
+        failed.append(upload)
+    }
+
+    private func accept(_ upload: Upload) {
+        let entry = upload.entry
+        let name = upload.object.name
+        let object = ObjectList.Object(name, size: upload.object.range.count)
+        unconfirmed = nil
+        entry.incomplete.remove(name)
+        entry.remote.state.withLock { $0.list?.insert(object) }
+        if entry.listing.isTaken { entry.unlisted.append(object) }
+        if let active = entry.activeSince, name.end >= active.base {
+            entry.pendingSince = name.end > active.base ? upload.chosenAt : active.since
+            entry.activeSince?.since = entry.pendingSince ?? active.since
+        }
+        finish(entry, after: .zero)
+    }
+
+    private func finish(_ entry: TieredReplica, after delay: Duration) {
+        runningCount -= 1
+        entry.uploading.end(next: service.now + delay)
+        if entry.isCurrent { visit(entry) }
+        begin()
+    }
+}

@@ -1,0 +1,102 @@
+// Tells the objects of this cluster from those of a cluster that was started from a copy or snapshot of its disks.
+//
+// Before a leader uploads, its broker commits a random writer ID to the metadata log, and then puts that ID in the
+// object names. A cluster reads and deletes only objects whose writers its metadata has. The ID must be newer than the
+// leader epoch. A snapshot that knows the ID then also knows the epoch, and its own epochs are higher, so comparing
+// epochs finds where the histories diverge.
+//
+// The broker also stores the list of all IDs in the bucket, from where a restore adopts it.
+//
+// Owner: the loop of the `BucketService`.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Controller
+import DataPath
+import Environment
+import Log
+import MetadataService
+import ReplicaManagement
+
+final class Writers {
+    private static let directory = "writers/"
+
+    private struct Registration {
+        let id: WriterId
+        /// The ID was chosen at this time, and so serves the leaderships that began before.
+        let chosenAt: Instant
+    }
+
+    private unowned let service: BucketService
+    private var pending: Registration?
+    private var current: Registration?
+    private var slot = TieredReplica.TaskSlot()
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var settings: [String: String] { service.context.view.image.configuration(.broker, name: "") }
+
+    /// Nil while an older node keeps the cluster from using writer IDs.
+    var id: WriterId? { isEnabled ? current?.id : nil }
+
+    private var isEnabled: Bool { service.context.node.featureGaps[.bucketWriters]?.isCertain != true }
+
+    func isTrusted(_ writer: WriterId) -> Bool { settings[TieringConfiguration.writerPrefix + "\(writer)"] != nil }
+
+    /// Returns whether the objects of a writer belong to this cluster's history; those of older releases have none. Any
+    /// thread may call the result.
+    var filter: @Sendable (WriterId?) -> Bool {
+        { [settings] writer in writer.map { settings[TieringConfiguration.writerPrefix + "\($0)"] != nil } ?? true }
+    }
+
+    var isEmpty: Bool { !settings.keys.contains { $0.hasPrefix(TieringConfiguration.writerPrefix) } }
+
+    /// Whether the leader `entry` may upload. If not, a new ID is registered.
+    func isReady(for entry: TieredReplica) -> Bool {
+        if let current, entry.createdAt <= current.chosenAt { return true }
+        guard isEnabled else { return true }
+        pending =
+            pending
+            ?? Registration(id: WriterId(random: service.context.node.environment.random.next()), chosenAt: service.now)
+        return false
+    }
+
+    /// The bucket has lost its contents, so the next upload must store the list again.
+    func reset() { current = nil }
+
+    func check() {
+        guard let registration = pending, service.ownership.state == .own, service.bucket.isReady(.write),
+            slot.take(at: service.now)
+        else { return }
+        guard isTrusted(registration.id) else {
+            let key = TieringConfiguration.writerPrefix + "\(registration.id)"
+            return service.alterClusterSetting(key, operation: .set, value: TieringConfiguration.trustedWriter) {
+                [self] isStored in
+                slot.end(next: service.now + (isStored ? .zero : .seconds(1)))
+            }
+        }
+        let all = TieringConfiguration.writers(in: settings)
+        let list = ByteSlice(Array(all.joined(separator: ",").utf8))
+        service.bucket.send(.put(Writers.directory + "\(all.count)-\(registration.id)", list)) { [self] isWritten in
+            slot.end(next: service.now)
+            guard isWritten else { return }
+            current = registration
+            pending = nil
+            // A copy of the cluster must leave the original's list.
+            if service.ownership.isConfirmed { deleteLists(shorterThan: all.count) }
+        }
+    }
+
+    /// The metadata log orders all registrations, so each list of this history contains the shorter ones.
+    private func deleteLists(shorterThan count: Int) {
+        service.bucket.list(Writers.directory, read: { name, _ in String(name) }) { [self] names in
+            let outdated = (names ?? []).filter { name in
+                let parts = name.split(separator: "-")
+                return parts.count == 2 && Int(parts[0]) ?? count < count && WriterId(parts[1]).map(isTrusted) ?? false
+            }
+            service.bucket.send(all: outdated.map { BucketRequest.delete(Writers.directory + $0) }[...]) { _ in }
+        }
+    }
+}

@@ -1,0 +1,318 @@
+// The leader of a delay log: one partition of the internal topic that holds the records due on one day. It is the log's
+// only writer and keeps one write in flight, batching later work into the next. `DelayLogState` is updated when a write
+// is built; senders and targets are notified when it commits. After a failed write the state is reloaded from the log.
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import DataPath
+import Environment
+import Log
+import MetadataService
+import Partitions
+import Records
+import Synchronization
+
+final class DelayLogLeader {
+    /// No more batches are accepted once this many bytes are queued for the next write.
+    private static let maxIntakeBytes = 16 << 20
+    /// Milliseconds before its day at which a log starts indexing records in memory.
+    private static let preloadMilliseconds: Int64 = 60_000
+    /// Milliseconds after its day until which a log accepts batches. Its topic can be deleted after
+    /// `retirementMilliseconds`; the gap allows for clock skew.
+    private static let acceptGraceMilliseconds = DueDay.maxOverdue * 3 / 2
+    static let retirementMilliseconds = DueDay.maxOverdue * 2
+
+    let replica: Partition
+    let day: DueDay
+    unowned let delays: LoopDelays
+    /// Meaningless unless `isLoaded`.
+    var state = DelayLogState()
+    private(set) var isLoaded = false
+    private var epoch: LeaderEpoch?
+    /// Incremented when the state is dropped, which invalidates pending callbacks.
+    private(set) var generation = 0
+    private var isLoading = false
+    private var isWriting = false
+    private var isSearching = false
+    private var isStepScheduled = false
+    private var isClosed = false
+    private var timer: (token: TimerToken, deadline: Instant)?
+    private var intake: [(parcel: DelayedBatch, then: (DelayReply) -> Void)] = []
+    /// Callbacks waiting for fully committed state. They get false if it is dropped first.
+    private var pendingQueries: [(Bool) -> Void] = []
+    /// Pending cancellations: a closure that builds the control records, and one that learns whether they committed.
+    var cancellations: [(notes: () -> [DelayControlRecord], then: (Bool) -> Void)] = []
+    lazy var releases = ReleaseScheduler(self)
+
+    init(_ replica: Partition, day: DueDay, delays: LoopDelays) {
+        self.replica = replica
+        self.day = day
+        self.delays = delays
+    }
+
+    var context: LoopContext { delays.context }
+    private var isDueSoon: Bool {
+        context.node.wallClock.milliseconds >= day.start.milliseconds - DelayLogLeader.preloadMilliseconds
+    }
+    /// Whether no records are pending and no more can arrive.
+    var isRetired: Bool {
+        isLoaded && !isWriting && replica.leaderEpoch == epoch && state.isDone
+            && delays.time.milliseconds >= day.end.milliseconds + DelayLogLeader.retirementMilliseconds
+    }
+
+    func enqueue(_ delayedBatch: DelayedBatch, completion: @escaping (DelayReply) -> Void) {
+        guard delays.time.milliseconds < day.end.milliseconds + DelayLogLeader.acceptGraceMilliseconds else {
+            return completion(.refused)
+        }
+        guard intake.count < 10_000,
+            intake.reduce(0, { $0 + $1.parcel.records.bytes.count }) < DelayLogLeader.maxIntakeBytes
+        else {
+            return completion(.retry)
+        }
+        intake.append((delayedBatch, completion))
+        wake()
+    }
+
+    /// Calls back once the state is fully committed, or with false after 20 seconds.
+    func whenReady(_ query: @escaping (Bool) -> Void) {
+        guard !isClosed, pendingQueries.count < 100 else { return query(false) }
+        var waiter: ((Bool) -> Void)? = query
+        let timer = context.loop.schedule(at: context.loop.now + .seconds(20)) { waiter.take()?(false) }
+        pendingQueries.append { [loop = context.loop] isReady in
+            guard let query = waiter.take() else { return }
+            loop.cancel(timer)
+            query(isReady)
+        }
+        wake()
+    }
+
+    /// Whether the role of the replica has changed since the last step.
+    var hasLeadershipChanged: Bool { replica.leaderEpoch != epoch }
+
+    func close() {
+        isClosed = true
+        dropState()
+    }
+
+    // MARK: Steps
+
+    /// Schedules `step` for the end of this event-loop iteration.
+    func wake() {
+        guard !isStepScheduled, !isClosed else { return }
+        isStepScheduled = true
+        context.loop.runNext { self.step() }
+    }
+
+    func wake(after delay: Duration) {
+        let deadline = context.loop.now + delay
+        guard !isClosed, deadline < timer?.deadline ?? .distantFuture else { return }
+        if let timer { context.loop.cancel(timer.token) }
+        let token = context.loop.schedule(at: deadline) { [self] in
+            timer = nil
+            wake()
+        }
+        timer = (token, deadline)
+    }
+
+    /// Runs `action` after `delay`, unless the state is dropped by then.
+    func after(_ delay: Duration, action: @escaping () -> Void) {
+        _ = context.loop.schedule(at: context.loop.now + delay) { [weak self, generation] in
+            if self?.generation == generation { action() }
+        }
+    }
+
+    private func step() {
+        isStepScheduled = false
+        guard !isClosed, !isWriting else { return }
+        let leader = replica.leader
+        if leader == nil || (epoch != nil && leader?.epoch != epoch) { dropState() }
+        epoch = leader?.epoch
+        guard let leader else { return }
+        guard isLoaded else { return load() }
+        for query in exchange(&pendingQueries, with: []) { query(true) }
+        if isDueSoon {
+            search()
+        } else if state.pendingCount > 0 {
+            wake(after: .milliseconds(DelayLogLeader.preloadMilliseconds / 2))
+        }
+        guard leader.hasEnoughInSync else {
+            refuseWrites()
+            return wake(after: .milliseconds(200))
+        }
+        write()
+    }
+
+    private func refuseWrites() {
+        for (_, completion) in exchange(&intake, with: []) { completion(.retry) }
+        for (_, completion) in exchange(&cancellations, with: []) { completion(false) }
+    }
+
+    private func dropState() {
+        (state, releases, generation) = (DelayLogState(), ReleaseScheduler(self), generation + 1)
+        isLoaded = false
+        isLoading = false
+        isSearching = false
+        if let timer = timer.take() { context.loop.cancel(timer.token) }
+        refuseWrites()
+        for query in exchange(&pendingQueries, with: []) { query(false) }
+    }
+
+    // MARK: Reading
+
+    /// Runs a scan on the thread pool. The result is nil if it failed or the state was dropped meanwhile.
+    func read<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
+        let finish = Confined(
+            { [self, generation] (result: Result<Work, LogReadError>) in
+                guard generation == self.generation else { return completion(nil) }
+                if case .failure(let error) = result, replica.leaderEpoch == epoch {
+                    context.logger.warning(
+                        "log", message: "cannot read delayed records; they wait until this node or another leader can",
+                        fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(30))
+                }
+                completion(try? result.get())
+            }, to: context.loop)
+        LogScanTask(work, replica: replica, epoch: epoch, pool: context.node.environment.pool, finish: finish).advance()
+    }
+
+    /// Loads the state once everything that previous leaders wrote is committed.
+    private func load() {
+        guard !isLoading else { return }
+        isLoading = true
+        let end = replica.log.endOffset
+        let generation = generation
+        let retry = { [self] in
+            guard generation == self.generation else { return }
+            isLoading = false
+            wake()
+        }
+        if case let committed = replica.highWatermark, committed < end {
+            let woken = Confined(retry, to: context.loop)
+            if replica.watch(above: committed, notify: { woken.confinement.post { woken.value() } }) == nil { retry() }
+            return
+        }
+        read(StateLoadScan(end: end)) { [self] loaded in
+            guard generation == self.generation else { return }
+            guard let loaded else { return after(.seconds(5), action: retry) }
+            state = loaded.state
+            isLoaded = true
+            state.retireProducerIds()
+            releases.send(state.targets.filter { $1.release != nil }.keys.sorted())
+            retry()
+        }
+    }
+
+    private func search() {
+        guard !isSearching else { return }
+        state.limitWindows()
+        guard case let wanted = state.beginSearch(), !wanted.isEmpty else { return }
+        isSearching = true
+        read(DueRecordSearch(wanted, in: state)) { [self, generation] search in
+            guard generation == self.generation else { return }
+            let finish = { [self] in
+                isSearching = false
+                wake()
+            }
+            guard let search else { return after(.seconds(5), action: finish) }
+            state.finishSearch(search.queries)
+            finish()
+        }
+    }
+
+    // MARK: Writing
+
+    private func write() {
+        let time = context.node.wallClock
+        let cancelled = exchange(&cancellations, with: [])
+        let delayedBatches = exchange(&intake, with: [])
+        var batches = cancelled.compactMap { cancellation in
+            let controlRecords = cancellation.notes()
+            return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
+        }
+        let (controlRecords, released) = releases.decide(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)
+        if !controlRecords.isEmpty { batches.append(state.write(controlRecords, at: time)) }
+        for (delayedBatch, _) in delayedBatches {
+            releases.chooseClock(for: delayedBatch)
+            if let batch = state.add(delayedBatch, isDueSoon: isDueSoon) { batches.append(batch) }
+        }
+        append(batches) { [self] isCommitted in
+            for (_, completion) in delayedBatches { completion(isCommitted ? .done : .unknown) }
+            for (_, completion) in cancelled { completion(isCommitted) }
+            if isCommitted, !isClosed { releases.send(released) }
+        }
+    }
+
+    private func append(_ batches: [RecordBatch], completion: @escaping (Bool) -> Void) {
+        guard !batches.isEmpty else { return completion(true) }
+        var remaining = batches.count
+        var isCommitted = true
+        let finish = Confined(
+            { [self] (isAtExpectedOffset: Bool) in
+                remaining -= 1
+                isCommitted = isCommitted && isAtExpectedOffset
+                guard remaining == 0 else { return }
+                isWriting = false
+                completion(isCommitted)
+                guard !isCommitted else { return wake() }
+                dropState()
+                // Back off, because a full disk would also fail the next write.
+                isLoading = true
+                after(.milliseconds(200)) { [self] in
+                    isLoading = false
+                    wake()
+                }
+                wake()
+            }, to: context.loop)
+        isWriting = true
+        for batch in batches {
+            let expected = batch.header.baseOffset
+            let request = AppendRequest(batch, acks: -1, from: .trusted) { progress in
+                guard case .done(let result) = progress else { return }
+                let isAtExpectedOffset = if case .appended(expected, _) = result { true } else { false }
+                finish.confinement.post { finish.value(isAtExpectedOffset) }
+            }
+            replica.append(request, on: context.loop)
+        }
+    }
+}
+
+/// Drives a scan on the thread pool. It fails if the leader epoch changes.
+private final class LogScanTask<Work: LogScan>: Sendable {
+    private let work: Mutex<Work?>
+    private let replica: Partition
+    private let epoch: LeaderEpoch?
+    private let pool: any Pool
+    private let finish: Confined<(Result<Work, LogReadError>) -> Void>
+
+    init(
+        _ work: Work, replica: Partition, epoch: LeaderEpoch?, pool: any Pool,
+        finish: Confined<(Result<Work, LogReadError>) -> Void>
+    ) {
+        self.work = Mutex(work)
+        self.replica = replica
+        self.epoch = epoch
+        self.pool = pool
+        self.finish = finish
+    }
+
+    func advance() {
+        pool.run { [self] in
+            guard let result = runStep() else { return advance() }
+            finish.confinement.post { [finish] in finish.value(result) }
+        }
+    }
+
+    private func runStep() -> Result<Work, LogReadError>? {
+        guard var taken = work.withLock({ $0.take() }) else { preconditionFailure("one piece is read at a time") }
+        do throws(LogReadError) {
+            let isLast = try taken.advance(in: replica.log)
+            guard replica.leaderEpoch == epoch else { throw .storage(.closed) }
+            if isLast { return .success(taken) }
+        } catch {
+            return .failure(error)
+        }
+        work.withLock { [taken] in $0 = taken }
+        return nil
+    }
+}

@@ -1,0 +1,117 @@
+// The delay logs that this node leads. Deletes a day's topic once all of its partitions are retired.
+//
+// Owner: the queue loop.
+
+import Basics
+import ClusterImage
+import Configuration
+import DataPath
+import Environment
+import KafkaProtocol
+import MetadataService
+import Monitoring
+import Partitions
+import ReplicaManagement
+
+final class DelayLogLeaders {
+    private static let sweepInterval = Duration.seconds(60)
+
+    unowned let delays: LoopDelays
+    private var logs: [DelayTarget: DelayLogLeader] = [:]
+    private var willSweep = false
+    /// List and cancel requests in progress.
+    var queryCount = 0
+
+    init(_ delays: LoopDelays) {
+        self.delays = delays
+        for topic in delays.context.view.byId.values.filter({ TopicName.day(ofDelayed: $0.name) != nil }).sorted(by: {
+            $0.id < $1.id
+        }) {
+            startLeaders(topic)
+        }
+    }
+
+    private var context: LoopContext { delays.context }
+
+    subscript(location: DelayTarget) -> DelayLogLeader? { logs[location] }
+
+    /// The earliest day first.
+    var all: [DelayLogLeader] { logs.values.sorted { ($0.day, $0.replica.id) < ($1.day, $1.replica.id) } }
+
+    var sample: DelaySample {
+        var sample = DelaySample()
+        for log in logs.values {
+            sample.waitingCount += log.counts.values.reduce(0, +)
+            sample.lateness = max(sample.lateness, log.releases.lateness)
+        }
+        return sample
+    }
+
+    func updateView() {
+        let view = context.view
+        guard !delays.isClosed else { return }
+        for location in logs.filter({ leaderReplica($0.key) !== $0.value.replica }).keys.sorted() {
+            logs.removeValue(forKey: location)?.close()
+        }
+        let topics = view.changed.compactMap(view.topic).filter { TopicName.day(ofDelayed: $0.name) != nil }
+        for topic in topics.sorted(by: { $0.id < $1.id }) { startLeaders(topic) }
+        for log in logs.values.filter(\.hasLeadershipChanged).sorted(by: { $0.replica.id < $1.replica.id }) {
+            log.wake()
+        }
+    }
+
+    func close() {
+        for log in all { log.close() }
+        logs = [:]
+    }
+
+    /// The replica, if the metadata make this node its leader.
+    private func leaderReplica(_ location: DelayTarget) -> Partition? {
+        let topic = context.view.topic(location.id)
+        return topic?.image.partitions[location.partition]?.leader == context.node.nodeId
+            ? topic?.replicas[location.partition] : nil
+    }
+
+    private func startLeaders(_ topic: TopicView) {
+        guard let start = TopicName.day(ofDelayed: topic.name) else { return }
+        for location in topic.replicas.keys.sorted().map({ DelayTarget(topic.id, partition: $0) })
+        where logs[location] == nil {
+            logs[location] = leaderReplica(location).map { DelayLogLeader($0, day: DueDay(of: start), delays: delays) }
+            logs[location]?.wake()
+        }
+        scheduleSweep()
+    }
+
+    // MARK: Deleting past days
+
+    private func scheduleSweep() {
+        guard !logs.isEmpty, !exchange(&willSweep, with: true) else { return }
+        _ = context.loop.schedule(at: context.loop.now + DelayLogLeaders.sweepInterval) { [weak self] in
+            guard let self else { return }
+            willSweep = false
+            for log in all where log.replica.id.partition == 0 && log.isRetired { retire(log.replica.topicId, from: 1) }
+            scheduleSweep()
+        }
+    }
+
+    /// Checks each partition from `partition` on, and deletes the topic if all are retired.
+    private func retire(_ id: Uuid, from partition: Int32) {
+        guard let topic = context.view.topic(id) else { return }
+        guard topic.image.partitions[partition] != nil else {
+            let request = DeleteTopicsRequest {
+                $0.topics = [
+                    .init {
+                        $0.name = nil
+                        $0.topicId = id
+                    }
+                ]
+                $0.timeoutMs = 10_000
+            }
+            return context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { _ in }
+        }
+        let location = DelayTarget(id, partition: partition)
+        delays.send(DelayRequest(.retire, target: location), of: location, within: .seconds(5)) { [weak self] reply in
+            if reply == .done { self?.retire(id, from: partition + 1) }
+        }
+    }
+}

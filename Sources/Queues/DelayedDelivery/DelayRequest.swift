@@ -1,0 +1,76 @@
+// Inter-broker requests about delayed records. They travel in a tagged field of WriteShareGroupState, which brokers are
+// already authorized to send each other.
+//
+//     kind (1) | target (20) | metadata offset (8) | time (8) | record batch
+
+import Basics
+package import Bytes
+import DataPath
+import Records
+
+package enum DelayReply: Int8, Sendable {
+    case done = 0
+    /// Nothing was stored; a later attempt may succeed.
+    case retry = 1
+    /// The records may or may not be stored.
+    case unknown = 2
+    /// The target queue is full, or the delay log no longer accepts records.
+    case refused = 3
+}
+
+package struct DelayRequest: Sendable {
+    enum Kind: Int8 {
+        /// Stores a delayed batch. Sent to the delay log's leader.
+        case store = 1
+        /// Appends due records. Sent to the target's leader.
+        case release = 2
+        /// Asks whether the delay log named by `target` is retired.
+        case retire = 3
+    }
+
+    var kind: Kind
+    var target: DelayTarget
+    var metadataOffset = Offset.zero
+    var sentAt = Timestamp.none
+    var records: RecordBatch?
+
+    init(_ kind: Kind, target: DelayTarget, records: RecordBatch? = nil) {
+        self.kind = kind
+        self.target = target
+        self.records = records
+    }
+
+    init(_ delayedBatch: DelayedBatch) {
+        self.init(.store, target: delayedBatch.target, records: delayedBatch.records)
+        metadataOffset = delayedBatch.metadataOffset
+        sentAt = delayedBatch.sentAt
+    }
+
+    /// Returns nil if the bytes are malformed.
+    package init?(_ bytes: ByteSlice) {
+        var reader = ByteReader(bytes)
+        guard let kind = (try? reader.next()).flatMap(Kind.init), let target = try? reader.readTarget(),
+            let metadataOffset: Int64 = try? reader.next(), let sentAt: Int64 = try? reader.next()
+        else { return nil }
+        self.init(kind, target: target, records: RecordBatch(bytes.dropFirst(reader.position)))
+        self.metadataOffset = Offset(metadataOffset)
+        self.sentAt = Timestamp(milliseconds: sentAt)
+        guard kind == .retire || records?.header.compressionId == 0 && records?.hasValidChecksum ?? false else {
+            return nil
+        }
+    }
+
+    var encoded: ByteSlice {
+        var writer = ByteWriter(capacity: 40 + (records?.bytes.count ?? 0))
+        writer.writeInteger(kind.rawValue)
+        writer.write(target)
+        writer.writeInteger(metadataOffset.rawValue)
+        writer.writeInteger(sentAt.milliseconds)
+        writer.write(records?.bytes ?? .empty)
+        return writer.finishSlice()
+    }
+
+    var delayedBatch: DelayedBatch? {
+        records.map { DelayedBatch($0, for: target, metadataOffset: metadataOffset, sentAt: sentAt) }
+    }
+}

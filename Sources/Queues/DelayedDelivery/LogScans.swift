@@ -1,0 +1,216 @@
+// Scans of a delay log, run on the thread pool. Long scans proceed in steps, so that syncs and client reads are not
+// starved.
+
+import Basics
+package import Bytes
+import DataPath
+import Log
+import Records
+
+protocol LogScan: Sendable {
+    /// Performs one step and returns whether the scan is complete.
+    mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool
+}
+
+/// Rebuilds the state by replaying a fully committed log.
+struct StateLoadScan: LogScan {
+    var state = DelayLogState()
+    let end: Offset
+
+    mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
+        let batches = try log.nextBatches(of: max(state.end, log.startOffset)..<max(end, log.startOffset))
+        for batch in batches { state.replay(try batch.controlRecords().notes, of: batch.header) }
+        if batches.isEmpty { state.end = end }
+        return batches.isEmpty
+    }
+}
+
+/// A query for one target's earliest records after a key.
+package struct DueRecordQuery: Sendable {
+    package let after: DueKey
+    fileprivate let cancelled: Cancellations
+    /// The target's records after the key that the scan has not seen yet.
+    fileprivate var remaining: Int
+    package var found: DueWindow
+
+    init(_ target: TargetState, after: DueKey, count: Int, capacity: Int) {
+        self.after = after
+        cancelled = target.cancelled
+        remaining = count
+        found = DueWindow(capacity: capacity)
+    }
+
+    fileprivate func needs(_ chunk: Chunk) -> Bool { remaining > 0 && chunk.lowest <= found.horizon }
+}
+
+/// Selects pending records to list or cancel.
+package enum DelayFilter: Sendable, Equatable {
+    case all
+    case key(ByteSlice)
+    case record(DelayId)
+}
+
+/// Runs queries, reading only the chunks that can contain matches, earliest first.
+struct DueRecordSearch: LogScan {
+    private(set) var queries: [DelayTarget: DueRecordQuery]
+    private let filter: DelayFilter
+    private var chunks: [Chunk]
+    private var isSorted = false
+
+    init(_ queries: [DelayTarget: DueRecordQuery], in state: DelayLogState, filter: DelayFilter = .all) {
+        self.queries = queries
+        self.filter = filter
+        chunks = state.chunks
+    }
+
+    mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
+        if !exchange(&isSorted, with: true) {
+            let after = queries.values.map(\.after).min() ?? .last
+            chunks = chunks.filter { $0.highest > after }.sorted { $0.lowest > $1.lowest }
+            if case .record(let id) = filter { chunks.removeAll { !$0.offsets.contains(id.offset) } }
+        }
+        var byteCount = 0
+        while byteCount < PartitionLog.scanStepBytes {
+            guard let chunk = chunks.popLast(), queries.values.contains(where: { $0.needs(chunk) }) else {
+                for id in Array(queries.keys) { queries[id]?.found.trim() }
+                return true
+            }
+            var rest = chunk.offsets
+            while case let batches = try log.nextBatches(of: rest), let last = batches.last {
+                for batch in batches { try search(batch) }
+                rest = min(last.header.nextOffset, rest.upperBound)..<rest.upperBound
+            }
+            byteCount += chunk.byteCount
+        }
+        return false
+    }
+
+    private mutating func search(_ logged: LoggedBatch) throws(LogReadError) {
+        let (controlRecords, head) = try logged.controlRecords()
+        guard let controlRecord = controlRecords.first, case .delayHeader = controlRecord.content,
+            var query = queries.removeValue(forKey: controlRecord.target)
+        else { return }
+        defer { queries[controlRecord.target] = query }
+        let batch = try logged.checked(head)
+        let filter = filter
+        DelayLogBatch.forEachEntry(of: batch) { entry, record in
+            guard entry.key > query.after, !query.cancelled.contains(entry) else { return }
+            query.remaining -= 1
+            switch filter {
+            case .key(let key) where record.parts(in: batch.bytes)?.key != key: break
+            case .record(let id) where id.offset.rawValue != entry.key.offset: break
+            default: query.found.offer(entry)
+            }
+        }
+    }
+}
+
+/// Reads a release's records into an uncompressed batch.
+struct ReleaseBatchReader: LogScan {
+    private let release: Release
+    private let time: Timestamp
+    /// Nil if a repair has removed all the records.
+    private(set) var batch: RecordBatch?
+
+    init(_ release: Release, at time: Timestamp) {
+        self.release = release
+        self.time = time
+    }
+
+    mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
+        var builder = RecordBatchBuilder(capacity: release.byteCount + 64)
+        builder.producerId = release.producerId
+        builder.producerEpoch = 0
+        builder.baseSequence = release.sequence
+        var cachedBatch: LoggedBatch?
+        for span in release.spans {
+            guard let bytes = try log.read(span, cachedBatch: &cachedBatch) else { continue }
+            for record in RawRecords(bytes, from: 0) { builder.append(timestamp: time, body: bytes[record.body]) }
+        }
+        if builder.recordCount > 0 { batch = builder.finishPlain() }
+        return true
+    }
+}
+
+/// Reads key and value prefixes for listings.
+struct RecordPreviewScan: LogScan {
+    private static let maxPreviewBytes = 200
+
+    let entries: [DueEntry]
+    private(set) var parts: [(key: ByteSlice?, value: ByteSlice?)] = []
+
+    mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
+        var cachedBatch: LoggedBatch?
+        var byteCount = 0
+        for entry in entries[parts.count...] where byteCount < PartitionLog.scanStepBytes {
+            let bytes =
+                try log.read(
+                    RecordSpan(offset: entry.key.offset, position: entry.position, size: entry.size),
+                    cachedBatch: &cachedBatch) ?? .empty
+            var records = RawRecords(bytes, from: 0)
+            let found = records.next()?.parts(in: bytes)
+            func start(_ part: ByteSlice?) -> ByteSlice? {
+                part.map { ByteSlice($0.prefix(RecordPreviewScan.maxPreviewBytes).array) }
+            }
+            parts.append((start(found?.key), start(found?.value)))
+            byteCount += bytes.count
+        }
+        return parts.count == entries.count
+    }
+}
+
+extension PartitionLog {
+    fileprivate static let scanStepBytes = 2 << 20
+
+    /// The first batches of `range`; none at its end.
+    fileprivate func nextBatches(of range: Range<Offset>) throws(LogReadError) -> [LoggedBatch] {
+        guard !range.isEmpty else { return [] }
+        return try batches(
+            from: range.lowerBound, limit: range.upperBound, maxRecords: .max, maxBytes: Self.scanStepBytes,
+            wait: .mayBlock)
+    }
+
+    /// Returns nil if the span is not in the log. `cachedBatch` caches the previous span's batch.
+    fileprivate func read(_ span: RecordSpan, cachedBatch: inout LoggedBatch?) throws(LogReadError) -> ByteSlice? {
+        let offset = Offset(span.offset)
+        func holds(_ batch: LoggedBatch?) -> Bool {
+            batch.map { $0.header.baseOffset < offset && offset <= $0.header.lastOffset } ?? false
+        }
+        if !holds(cachedBatch) {
+            cachedBatch = try batches(from: offset, limit: offset + 1, maxRecords: 1, maxBytes: 1, wait: .mayBlock)
+                .first
+        }
+        guard holds(cachedBatch) else { return nil }
+        return try cachedBatch?.bytes(Int(span.position)..<Int(span.position) + Int(span.size))
+    }
+}
+
+extension LoggedBatch {
+    fileprivate func bytes(_ range: Range<Int>) throws(LogReadError) -> ByteSlice {
+        do {
+            return try read(range)
+        } catch {
+            throw .storage(error)
+        }
+    }
+
+    /// Returns the control records and the batch's first bytes. Of a delayed batch, only those bytes are read.
+    fileprivate func controlRecords() throws(LogReadError) -> (notes: [DelayControlRecord], head: ByteSlice) {
+        let head = try bytes(0..<2048)
+        let controlRecords = DelayLogBatch.controlRecords(in: head)
+        if head.count == header.byteCount { return (controlRecords, head) }
+        if case .delayHeader = controlRecords.first?.content { return (controlRecords, head) }
+        return (DelayLogBatch.controlRecords(in: try checked(head).bytes), head)
+    }
+
+    /// Verifies the checksum, because the new one on released records would hide corruption.
+    fileprivate func checked(_ head: ByteSlice) throws(LogReadError) -> RecordBatch {
+        guard let batch = RecordBatch(head.count == header.byteCount ? head : try bytes(0..<header.byteCount)),
+            batch.hasValidChecksum
+        else {
+            throw .storage(
+                .malformed(path: "offset \(header.baseOffset)", reason: "the checksum of the batch is wrong"))
+        }
+        return batch
+    }
+}

@@ -1,0 +1,211 @@
+// An event loop's entry point for delayed delivery. It sends delayed records to their delay logs and due records to
+// their targets, locally or on another broker. The instance on the queue loop (the last event loop) also owns the delay
+// logs that this node leads.
+//
+// Owner: the event loop.
+
+package import Basics
+import ClusterImage
+import Configuration
+package import DataPath
+package import Environment
+import KafkaConnection
+import KafkaProtocol
+package import MetadataService
+package import Monitoring
+import Partitions
+import Peers
+package import Records
+import ReplicaManagement
+
+package final class LoopDelays {
+    /// Routes the due messages of the exchange with this ID, once the metadata has reached the offset. Retries must
+    /// reuse the batch's producer ID and sequence number.
+    package typealias Router = (RecordBatch, Uuid, Offset, @escaping (DelayReply) -> Void) -> Void
+
+    /// Bounds how long a target that is waiting for its replicas delays later responses.
+    private static let releaseTimeoutMs: Int32 = 1000
+    private static let storeBackoff = Backoff(from: .milliseconds(2), to: .milliseconds(250), growthPercent: 50)
+
+    let context: LoopContext
+    private let loops: PerLoop<LoopDelays>
+    package private(set) lazy var producerIds = ProducerIds(context.node, on: context.loop)
+    package var router: Router = { $3(.retry) }
+    /// Nil except on the queue loop.
+    private(set) var logs: DelayLogLeaders?
+    var releasedCount = 0
+    /// Days whose topic creation is in progress.
+    private var creating: Set<DueDay> = []
+    private(set) var isClosed = false
+
+    package init(_ context: LoopContext, among loops: PerLoop<LoopDelays>) {
+        self.context = context
+        self.loops = loops
+        loops.set(self, in: context.loop)
+        context.storeDelayed = { [unowned self] in store($0, within: $1, completion: $2) }
+        if context.loop.index == context.node.environment.loops.count - 1 { logs = DelayLogLeaders(self) }
+    }
+
+    /// The clock that decides when records are due. It ignores wall-clock jumps, so none is released early.
+    var time: Timestamp { context.replicas.local.maintenance.time() }
+
+    package var sample: DelaySample {
+        var sample = logs?.sample ?? DelaySample()
+        sample.releasedCount = releasedCount
+        return sample
+    }
+
+    package func updateView() { logs?.updateView() }
+
+    package func close() {
+        isClosed = true
+        logs?.close()
+        router = { $3(.retry) }
+    }
+
+    // MARK: Sending requests
+
+    /// Retries until the batch is committed or the timeout expires.
+    package func store(_ delayedBatch: DelayedBatch, within timeout: Duration, completion: @escaping (Bool) -> Void) {
+        store(delayedBatch, until: context.loop.now + timeout, backoff: LoopDelays.storeBackoff, completion: completion)
+    }
+
+    private func store(
+        _ delayedBatch: DelayedBatch, until deadline: Instant, backoff: Backoff, completion: @escaping (Bool) -> Void
+    ) {
+        let finish = { [self] (reply: DelayReply) in
+            // A delay log cannot deduplicate a batch without a producer ID.
+            let canRetry = reply == .retry || (reply == .unknown && delayedBatch.records.header.hasProducerId)
+            var backoff = backoff
+            let delay = backoff.next()
+            guard canRetry, context.loop.now + delay < deadline, !context.node.isStopping else {
+                return completion(reply == .done)
+            }
+            _ = context.loop.schedule(at: context.loop.now + delay) { [self, backoff] in
+                store(delayedBatch, until: deadline, backoff: backoff, completion: completion)
+            }
+        }
+        guard let location = location(of: delayedBatch) else {
+            createTopic(delayedBatch.day)
+            return finish(.retry)
+        }
+        send(
+            DelayRequest(delayedBatch), of: location, within: min(deadline - context.loop.now, .seconds(5)),
+            completion: finish)
+    }
+
+    /// The delay log partition for a batch, or nil if its day has no topic yet.
+    private func location(of delayedBatch: DelayedBatch) -> DelayTarget? {
+        guard let topic = context.view.topic(delayedBatch.day.topic), case let count = topic.image.partitions.count,
+            count > 0
+        else {
+            return nil
+        }
+        let number = Int(delayedBatch.target.id.low % 1_000_003) + Int(max(0, delayedBatch.target.partition))
+        return DelayTarget(topic.id, partition: Int32(clamping: number % count))
+    }
+
+    private func createTopic(_ day: DueDay) {
+        guard creating.insert(day).inserted else { return }
+        let request = CoordinatorTopic.delayed(day.topic).creation(
+            context.node.configuration, brokers: context.view.image.brokers.count)
+        context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
+            if let topic = (try? result.get())?.topics.first, topic.errorCode != .none,
+                topic.errorCode != .topicAlreadyExists
+            {
+                context.logger.warning(
+                    "log", message: "cannot create the topic in which delayed records wait",
+                    fields: [("topic", day.topic), ("reason", topic.errorMessage ?? topic.errorCode.message)],
+                    atMostEvery: .seconds(10))
+            }
+            _ = context.loop.schedule(at: context.loop.now + .milliseconds(500)) { [self] in creating.remove(day) }
+        }
+    }
+
+    /// One attempt to append due records to their target. Those of a deleted target count as done.
+    package func release(
+        _ batch: RecordBatch, to target: DelayTarget, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void
+    ) {
+        guard context.view.endOffset >= metadataOffset, !isClosed else { return completion(.retry) }
+        guard !target.isExchange else { return router(batch, target.id, metadataOffset, completion) }
+        guard context.view.image.topics[target.id] != nil else { return completion(.done) }
+        send(
+            DelayRequest(.release, target: target, records: batch), of: target, within: .seconds(5),
+            completion: completion)
+    }
+
+    /// Sends a request to a partition's leader.
+    func send(
+        _ request: DelayRequest, of location: DelayTarget, within timeout: Duration,
+        completion: @escaping (DelayReply) -> Void
+    ) {
+        guard let leader = context.peers.leader(of: location.partition, in: location.id), !isClosed else {
+            return completion(.retry)
+        }
+        // Handle a local request directly, because encoding it would copy the records.
+        guard leader != context.node.nodeId else { return receive(request, within: timeout, completion: completion) }
+        let message = WriteShareGroupStateRequest { $0.delays = request.encoded }
+        context.peers.send(
+            leader, request: message, lane: request.kind == .release ? .released : .delayed, timeout: timeout
+        ) { response in
+            completion(response.map { DelayReply(rawValue: $0.delays) ?? .retry } ?? .unknown)
+        }
+    }
+
+    // MARK: Responding
+
+    package func receive(_ request: DelayRequest, within timeout: Duration, completion: @escaping (DelayReply) -> Void)
+    {
+        guard request.kind != .release else { return append(request, completion: completion) }
+        visitLogs(within: timeout, else: .unknown, completion: completion) { logs, reply in
+            guard request.kind == .store else {
+                return reply(logs[request.target]?.isRetired ?? false ? .done : .retry)
+            }
+            guard let delayedBatch = request.delayedBatch,
+                let log = logs.delays.location(of: delayedBatch).flatMap({ logs[$0] })
+            else {
+                return reply(.retry)
+            }
+            log.enqueue(delayedBatch, completion: reply)
+        }
+    }
+
+    private func append(_ request: DelayRequest, completion: @escaping (DelayReply) -> Void) {
+        guard let topic = context.view.topic(request.target.id), let replica = topic.replicas[request.target.partition],
+            let batch = request.records
+        else { return completion(.retry) }
+        let operation = AppendOperation(
+            context, for: InternalCaller(context), count: 1, acks: -1, timeoutMs: LoopDelays.releaseTimeoutMs,
+            allowsZstd: true,
+            checkTransaction: { _, _, _, _ in preconditionFailure("no transaction has delayed records") }
+        ) { operation in
+            switch operation.parts[0].result {
+            case .stored: completion(.done)
+            case .failed(.log(.queueIsFull)): completion(.refused)
+            default: completion(.unknown)
+            }
+        }
+        operation.append(due: batch.bytes, to: replica, of: topic)
+    }
+
+    /// Runs `body` on the queue loop and calls back once on this loop, with its result or with `fallback` on timeout.
+    func visitLogs<Value: Sendable>(
+        within timeout: Duration, else fallback: Value, completion: @escaping (Value) -> Void,
+        body: @escaping @Sendable (DelayLogLeaders, @escaping (Value) -> Void) -> Void
+    ) {
+        let loop = context.loop
+        var waiter: ((Value) -> Void)? = completion
+        let timer = loop.schedule(at: loop.now + timeout) { waiter.take()?(fallback) }
+        let finish = Confined(
+            { (value: Value) in
+                guard let completion = waiter.take() else { return }
+                loop.cancel(timer)
+                completion(value)
+            }, to: loop)
+        let owner = loops[context.node.environment.loops.count - 1]
+        owner.confinement.post {
+            guard let logs = owner.value.logs else { preconditionFailure("the last loop has the waiting logs") }
+            body(logs) { value in finish.confinement.post { finish.value(value) } }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+// Moves due records from a delay log to their targets. It groups them into releases (batches for one target) and
+// retries each until it is stored.
+//
+// Rules: no record is released before it is due. No release is sent before the delay log has committed it.
+//
+// Owner: the queue loop. It is replaced whenever the log's state is dropped.
+
+import Basics
+import Configuration
+import DataPath
+import Environment
+import KafkaConnection
+import MetadataService
+import Records
+import ReplicaManagement
+
+final class ReleaseScheduler {
+    /// Limits per release. A larger record gets a release of its own.
+    private static let maxCount = 10_000
+    private static let maxBytes = 1 << 20
+    /// Releases per log write.
+    private static let perWrite = 64
+    private static let maxInFlightBytes = 16 << 20
+    /// Clocks that differ by more than this many milliseconds are considered to disagree.
+    private static let maxSkew: Int64 = 60_000
+
+    /// The owner. Pending closures hold their own strong references to it.
+    private unowned let log: DelayLogLeader
+    /// Targets whose committed release is waiting for in-flight capacity.
+    private var ready: Deque<(target: DelayTarget, backoff: Backoff)> = []
+    private var inFlightBytes = 0
+    /// Targets whose completed release has not been recorded in the log yet.
+    private var arrived: Set<DelayTarget> = []
+    private var arrivedSince = Instant.distantFuture
+    private var isFetchingProducerId = false
+    /// Targets that use the wall clock while the guarded clock is ignoring a jump, because all their senders agreed
+    /// with the wall clock.
+    private var byWallClock: Set<DelayTarget> = []
+
+    init(_ log: DelayLogLeader) { self.log = log }
+
+    private var context: LoopContext { log.context }
+
+    /// How overdue the earliest undelivered record is.
+    var lateness: Duration {
+        let first = log.state.targets.values.compactMap { $0.release?.firstDue ?? $0.window.first?.key.due }.min()
+        return .milliseconds(first.map { max(0, log.delays.time.milliseconds - $0) } ?? 0)
+    }
+
+    /// Chooses the target's clock, so that after long downtime or machine sleep new records need not wait for the
+    /// guarded clock to catch up.
+    func chooseClock(for delayedBatch: DelayedBatch) {
+        let wall = context.node.wallClock.milliseconds
+        guard abs(wall - max(0, delayedBatch.sentAt.milliseconds)) <= ReleaseScheduler.maxSkew else {
+            _ = byWallClock.remove(delayedBatch.target)
+            return
+        }
+        let isGuardedClockBehind = wall - log.delays.time.milliseconds > ReleaseScheduler.maxSkew
+        if isGuardedClockBehind, log.state.targets[delayedBatch.target]?.pendingCount ?? 0 == 0 {
+            byWallClock.insert(delayedBatch.target)
+        }
+    }
+
+    // MARK: Deciding
+
+    /// Returns the control records for the next write and the targets they release. `hasWrite` is true if a write
+    /// happens anyway.
+    func decide(hasWrite: Bool) -> (notes: [DelayControlRecord], released: [DelayTarget]) {
+        let guarded = log.delays.time
+        let wall = context.node.wallClock
+        if wall.milliseconds - guarded.milliseconds <= ReleaseScheduler.maxSkew { byWallClock = [] }
+        var due = [(first: DueKey, target: DelayTarget, now: Timestamp)]()
+        var wait = Int64.max
+        for (id, target) in log.state.targets where target.release == nil {
+            guard let first = target.window.first?.key else { continue }
+            let now = byWallClock.contains(id) ? wall : guarded
+            if first.due <= now.milliseconds {
+                due.append((first, id, now))
+            } else {
+                wait = min(wait, first.due - now.milliseconds)
+            }
+        }
+        // Cap the delay, because the wall clock may jump.
+        if wait < .max { log.wake(after: .milliseconds(min(wait, 5000))) }
+        var controlRecords: [DelayControlRecord] = []
+        for (_, id, now) in due.sorted(by: { $0.first < $1.first }).prefix(ReleaseScheduler.perWrite) {
+            if log.state.targets[id]?.producerId == -1 { fetchProducerId(for: id) }
+            let (maxCount, maxBytes) = limits(of: id)
+            guard let release = log.state.nextRelease(of: id, now: now, maxCount: maxCount, maxBytes: maxBytes) else {
+                continue
+            }
+            controlRecords.append(DelayControlRecord(id, content: .release(release)))
+            arrived.remove(id)
+        }
+        return (
+            arrivalRecords(hasWrite: hasWrite || !controlRecords.isEmpty) + controlRecords, controlRecords.map(\.target)
+        )
+    }
+
+    /// A release is stored atomically, so a queue that rejects on overflow gets small ones.
+    private func limits(of target: DelayTarget) -> (count: Int, bytes: Int) {
+        let topic = context.view.topic(target.id)?.configuration
+        let queue = topic.flatMap { $0.queue.rejectsOnOverflow ? $0.queue : nil }
+        let bytes = min(ReleaseScheduler.maxBytes, topic?.maxMessageBytes ?? .max, (queue?.maxBytes ?? .max) / 10)
+        return (max(1, min(ReleaseScheduler.maxCount, (queue?.maxRecords ?? .max) / 10)), bytes * 7 / 8)
+    }
+
+    private func arrivalRecords(hasWrite: Bool) -> [DelayControlRecord] {
+        guard !arrived.isEmpty else { return [] }
+        guard hasWrite || context.loop.now - arrivedSince >= .seconds(1) else {
+            log.wake(after: arrivedSince + .seconds(1) - context.loop.now)
+            return []
+        }
+        return exchange(&arrived, with: []).sorted().map { DelayControlRecord($0, content: .arrived) }
+    }
+
+    /// The callback may run synchronously.
+    private func fetchProducerId(for target: DelayTarget) {
+        guard !exchange(&isFetchingProducerId, with: true) else { return }
+        log.delays.producerIds.next { [self, log, generation = log.generation] id in
+            guard generation == log.generation else { return }
+            isFetchingProducerId = false
+            guard let id else { return log.wake(after: .milliseconds(200)) }
+            log.state.setProducerId(id, of: target)
+            log.wake()
+        }
+    }
+
+    // MARK: Sending
+
+    /// The log has committed the releases of these targets.
+    func send(_ targets: [DelayTarget]) {
+        ready.append(contentsOf: targets.map { ($0, Backoff(from: .milliseconds(20), to: .milliseconds(500))) })
+        sendReady()
+    }
+
+    private func sendReady() {
+        while inFlightBytes < ReleaseScheduler.maxInFlightBytes, let (id, backoff) = ready.popFirst() {
+            guard let target = log.state.targets[id], let release = target.release else { continue }
+            let byteCount = release.byteCount
+            let metadataOffset = target.metadataOffset
+            inFlightBytes += byteCount
+            let finish = { [self, log, generation = log.generation] (reply: DelayReply) in
+                guard generation == log.generation else { return }
+                inFlightBytes -= byteCount
+                reply == .done
+                    ? completeRelease(id, count: Int(release.count)) : retry(id, backoff: backoff, reply: reply)
+                sendReady()
+            }
+            log.read(
+                ReleaseBatchReader(release, at: max(context.node.wallClock, Timestamp(milliseconds: release.last.due)))
+            ) {
+                [log] reader in
+                guard let reader else { return finish(.retry) }
+                guard let batch = reader.batch else { return finish(.done) }
+                log.delays.release(batch, to: id, metadataOffset: metadataOffset, completion: finish)
+            }
+        }
+    }
+
+    private func completeRelease(_ target: DelayTarget, count: Int) {
+        log.state.finishRelease(of: target)
+        if arrived.isEmpty { arrivedSince = context.loop.now }
+        arrived.insert(target)
+        log.delays.releasedCount += count
+        log.wake()
+    }
+
+    private func retry(_ target: DelayTarget, backoff: Backoff, reply: DelayReply) {
+        var backoff = backoff
+        let delay = backoff.next()
+        if backoff.failures > 20 {
+            let name = context.view.topic(target.id).map { "\($0.name)-\(target.partition)" } ?? "an exchange of AMQP"
+            let reason =
+                reply == .refused
+                ? "it is a full queue" : "it has no leader, too few replicas in sync, or no room on a disk"
+            context.logger.warning(
+                "log", message: "delayed records are due, and their target does not take them; trying again",
+                fields: [("target", name), ("reason", reason)], atMostEvery: .seconds(30))
+        }
+        log.after(delay) { [self, backoff] in
+            ready.append((target, backoff))
+            sendReady()
+        }
+    }
+}

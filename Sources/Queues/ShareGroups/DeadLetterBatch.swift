@@ -1,0 +1,152 @@
+// Encodes dead letters (KIP-1191). Their headers identify the original record and why it was dead-lettered. A group
+// setting decides whether they also carry its key, value and headers.
+
+import Basics
+import Bytes
+import KafkaProtocol
+import Log
+import Records
+
+/// Safe to use from any thread.
+struct DeadLetterBatch: Sendable {
+    /// Size limit of a batch with several records, even if the topic allows more.
+    private static let maxBytes = 1 << 20
+    /// Bytes reserved for the batch header.
+    private static let overhead = 100
+
+    let log: PartitionLog
+    let range: ClosedRange<Int64>
+    let topic: String
+    let partition: Int32
+    let groupId: String
+    let deliveryCount: Int16
+    let cause: DeadLetterCause
+    let copiesRecords: Bool
+    let isCommittedOnly: Bool
+    let maxBytes: Int
+    let time: Timestamp
+
+    private struct Content {
+        var key: ByteSlice?
+        var value: ByteSlice?
+        var headers: [RecordHeader]
+    }
+
+    struct Encoded: Sendable {
+        /// Nil if none of the offsets has a record.
+        var records: RecordsField?
+        var count: Int
+        /// The last source offset that this batch covers.
+        var last: Int64
+        /// The first record whose content was left out because it exceeds the topic's size limit.
+        var omitted: Int64?
+    }
+
+    @Sendable
+    func encoded() -> Result<Encoded, StorageError> {
+        do throws(StorageError) {
+            return .success(try encode())
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// Encodes as many records from the start of the range as fit into one batch. Throws on a read error that may be
+    /// temporary.
+    private func encode() throws(StorageError) -> Encoded {
+        let limit = min(maxBytes, DeadLetterBatch.maxBytes) - DeadLetterBatch.overhead
+        var builder = RecordBatchBuilder()
+        var omitted: Int64?
+        var count = 0
+        // An offset that was never delivered may be a transaction marker or an aborted record.
+        let mayBeNoRecord = deliveryCount == 0
+        var last = range.lowerBound
+        var next = range.lowerBound
+        var contents: [Int64: Content] = [:]
+        var readEnd = range.lowerBound
+        while next <= range.upperBound {
+            if copiesRecords || mayBeNoRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
+            guard contents[next] != nil || !mayBeNoRecord else {
+                last = next
+                next += 1
+                continue
+            }
+            var content = (copiesRecords ? contents[next] : nil) ?? Content(key: nil, value: nil, headers: [])
+            var headers = content.headers + provenance(of: next)
+            var size = RecordBatchBuilder.maxSize(key: content.key, value: content.value, headers: headers)
+            if size > maxBytes - DeadLetterBatch.overhead {
+                omitted = omitted ?? next
+                // Too large for the dead-letter topic, so write only the reference.
+                content = Content(key: nil, value: nil, headers: [])
+                headers = provenance(of: next)
+                size = RecordBatchBuilder.maxSize(key: nil, value: nil, headers: headers)
+            }
+            // The first record may use the topic's whole size limit.
+            guard count == 0 || builder.byteCount + size <= limit else { break }
+            builder.append(timestamp: time, key: content.key, value: content.value, headers: headers)
+            last = next
+            next += 1
+            count += 1
+        }
+        let records = count == 0 ? nil : RecordsField.bytes((try? builder.finish()) ?? .empty)
+        return Encoded(records: records, count: count, last: last, omitted: omitted.flatMap { $0 <= last ? $0 : nil })
+    }
+
+    /// Reads the batches from `offset` on, and returns their records and end offset. Deleted and damaged records are
+    /// omitted.
+    private func read(from offset: Int64) throws(StorageError) -> (contents: [Int64: Content], end: Int64) {
+        let limit = range.upperBound + 1
+        let batches: [LoggedBatch]
+        do throws(LogReadError) {
+            batches = try log.batches(
+                from: Offset(offset), limit: Offset(limit), maxRecords: Int(limit - offset),
+                maxBytes: DeadLetterBatch.maxBytes,
+                wait: .mayBlock)
+        } catch {
+            switch error {
+            case .storage(.file(let error)): throw .file(error)
+            case .storage(.closed): throw .closed
+            case .storage(.inBucket): throw .inBucket
+            case .storage, .damaged, .offsetOutOfRange: return ([:], offset + 1)
+            }
+        }
+        var contents: [Int64: Content] = [:]
+        let end = batches.last?.header.nextOffset ?? Offset(offset + 1)
+        let mayBeAborted = isCommittedOnly && batches.contains(where: \.header.isTransactional)
+        let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
+        for batch in batches where !batch.isSkipped(by: aborted) {
+            let content: RecordBatch
+            do throws(StorageError) {
+                content = try batch.read()
+            } catch .corrupt {
+                continue
+            }
+            guard var reader = try? RecordReader(content, expansionLimit: .max) else { continue }
+            while let record = try? reader.next() {
+                guard range.contains(record.offset.rawValue) else { continue }
+                contents[record.offset.rawValue] = Content(
+                    key: record.key, value: record.value, headers: record.headers.map(withoutTtl))
+            }
+        }
+        return (contents, end.rawValue)
+    }
+
+    /// Renames the TTL header, so that neither the dead letter nor a redriven copy expires.
+    private func withoutTtl(_ header: RecordHeader) -> RecordHeader {
+        header.key == RecordTraits.ttlHeader ? RecordHeader(key: "__dlq.errors.ttl", value: header.value) : header
+    }
+
+    private func provenance(of offset: Int64) -> [RecordHeader] {
+        let reason =
+            switch cause {
+            case .rejected: "Offset rejected by client."
+            case .tooManyDeliveries: "Offset delivery count exceeded the threshold."
+            case .expired: "Record expired."
+            case .overflow: "Queue exceeded its length limit."
+            }
+        return [
+            ("topic", topic), ("partition", "\(partition)"), ("offset", "\(offset)"), ("group", groupId),
+            ("delivery.count", "\(deliveryCount)"), ("message", reason),
+        ].map { RecordHeader(key: "__dlq.errors.\($0)", value: ByteSlice(Array($1.utf8))) }
+    }
+}

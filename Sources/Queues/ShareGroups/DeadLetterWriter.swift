@@ -1,0 +1,210 @@
+// Writes a share partition's undeliverable records to its group's dead-letter topic, one request at a time. Records are
+// archived only after the write succeeds. Until then they count against the in-flight limit, and the writer retries.
+//
+// Owner: the group's loop.
+
+import Basics
+import ClusterImage
+import Configuration
+import DataPath
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import MetadataService
+import Monitoring
+import Partitions
+import Peers
+import ReplicaManagement
+
+final class DeadLetterWriter {
+    /// Records per request.
+    private static let maxCount = 500
+    /// The group setting that names the dead-letter topic.
+    static let topicSetting = "errors.deadletterqueue.topic.name"
+
+    /// Owns this writer. Pending callbacks capture it strongly, to keep it alive.
+    private unowned let partition: SharePartitionLeader
+    /// An attempt, or the delay after it, is in progress.
+    private var isBusy = false
+    private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
+    /// Records per request, reduced after MESSAGE_TOO_LARGE. Always between 1 and `maxCount`.
+    private var count = DeadLetterWriter.maxCount
+    /// Why the last attempt failed; nil after a success.
+    private(set) var problem: String?
+    /// Whether the problem needs an operator.
+    var isFailing: Bool { problem != nil && !isProblemExpected }
+    private var isProblemExpected = false
+
+    init(_ partition: SharePartitionLeader) { self.partition = partition }
+
+    private var context: LoopContext { partition.context }
+    private var settings: ShareDeliverySettings { partition.group.settings }
+
+    private struct Destination {
+        var topic: TopicView
+        var partition: Int32
+        var leader: NodeId
+    }
+
+    /// Sends the next batch, unless a request is in flight or a retry is scheduled.
+    func writeNext() {
+        guard !isBusy, let next = partition.window.nextDeadLetters(max: count) else { return }
+        guard !settings.deadLetterTopic.isEmpty else { return archiveAll() }
+        isBusy = true
+        guard let destination = destination() else { return }
+        let source = context.view.topic(partition.key.topicId)?.name ?? "\(partition.key.topicId)"
+        let batch = DeadLetterBatch(
+            log: partition.replica.log, range: next.range, topic: source, partition: partition.key.partition,
+            groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
+            copiesRecords: settings.copiesRecords, isCommittedOnly: settings.isCommittedOnly,
+            maxBytes: destination.topic.configuration.maxMessageBytes, time: context.node.wallClock)
+        partition.runOnPool(batch.encoded) { encoded in
+            switch encoded {
+            case .success(let encoded):
+                if let offset = encoded.omitted { self.logOmission(offset, topic: destination.topic.name) }
+                let range = next.range.lowerBound...encoded.last
+                guard let records = encoded.records else {
+                    return self.finish(.none, range: range, count: 0, topic: destination.topic.name)
+                }
+                self.send(records, for: range, count: encoded.count, to: destination)
+            case .failure(let error): self.retry("\(error)")
+            }
+        }
+    }
+
+    private func logOmission(_ offset: Int64, topic: String) {
+        context.logger.warning(
+            "share",
+            message:
+                "a dead letter has no content, since the record is too large: raise max.message.bytes of the topic",
+            fields: [("topic", topic), ("record", "\(partition.replica.id) \(offset)"), ("group", partition.group.id)],
+            atMostEvery: .seconds(30))
+    }
+
+    /// Archives the pending records unwritten, because the group no longer has a dead-letter topic.
+    private func archiveAll() {
+        problem = nil
+        var effects = SharePartition.Effects()
+        while let next = partition.window.nextDeadLetters(max: .max) {
+            let finished = partition.window.finishDeadLetters(next.range, moment: partition.moment)
+            effects.isDeliverable = effects.isDeliverable || finished.isDeliverable
+        }
+        partition.handle(effects)
+    }
+
+    /// Returns nil, and arranges a retry, if the dead-letter topic is not usable now.
+    private func destination() -> Destination? {
+        let name = settings.deadLetterTopic
+        // The cluster's naming rules may have become stricter since the group was configured.
+        let cluster = context.view.image.configuration(.broker, name: "")
+        if let problem = context.node.configuration.problem(
+            withDeadLettersOf: [DeadLetterWriter.topicSetting: name], cluster: cluster)
+        {
+            retry("the topic may take no dead letters: \(problem.reason)")
+            return nil
+        }
+        guard let topic = context.view.topic(name) else {
+            create(name)
+            return nil
+        }
+        guard
+            isTrue(
+                context.view.image.configuration(.topic, name: name)["errors.deadletterqueue.group.enable"] ?? "false")
+        else {
+            retry("the topic \(name) takes no dead letters: set its errors.deadletterqueue.group.enable to true")
+            return nil
+        }
+        let index = partition.key.partition % Int32(clamping: max(1, topic.image.partitions.count))
+        guard let leader = context.peers.leader(of: TopicPartition(name, index)) else {
+            retry("partition \(index) of \(name) has no leader")
+            return nil
+        }
+        return Destination(topic: topic, partition: index, leader: leader)
+    }
+
+    private func create(_ name: String) {
+        guard isTrue(context.replicas.setting("errors.deadletterqueue.auto.create.topics.enable") ?? "false") else {
+            return retry(
+                "there is no topic \(name): create it, or set errors.deadletterqueue.auto.create.topics.enable to true")
+        }
+        var topic = CreateTopicsRequest.CreatableTopic(automatic: name, on: context.node.configuration)
+        topic.configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")].map
+        {
+            key, value in
+            CreateTopicsRequest.CreatableTopicConfig {
+                $0.name = key
+                $0.value = value
+            }
+        }
+        let request = CreateTopicsRequest { $0.topics = [topic] }
+        context.node.sendToController(request, timeout: .seconds(10), on: partition.loop) { [self, partition] result in
+            guard !partition.isClosed else { return }
+            let created = (try? result.get())?.topics.first
+            switch created?.errorCode ?? .requestTimedOut {
+            case .none, .topicAlreadyExists: retry("the topic \(name) is being created", isExpected: true)
+            case let code: retry("the topic \(name) cannot be created: \(created?.errorMessage ?? code.message)")
+            }
+        }
+    }
+
+    private func send(_ records: RecordsField, for range: ClosedRange<Int64>, count: Int, to destination: Destination) {
+        let request = ProduceRequest {
+            $0.acks = -1
+            $0.timeoutMs = 30_000
+            $0.topicData = [
+                ProduceRequest.TopicProduceData {
+                    $0.name = destination.topic.name
+                    $0.topicId = destination.topic.id
+                    $0.partitionData = [
+                        ProduceRequest.PartitionProduceData {
+                            $0.index = destination.partition
+                            $0.records = records
+                        }
+                    ]
+                }
+            ]
+        }
+        context.peers.send(destination.leader, request: request, lane: .deadLetters, timeout: .seconds(40)) {
+            [self, partition] response in
+            guard !partition.isClosed else { return }
+            let written = response?.responses.first?.partitionResponses.first
+            finish(written?.errorCode ?? .requestTimedOut, range: range, count: count, topic: destination.topic.name)
+        }
+    }
+
+    private func finish(_ code: ErrorCode, range: ClosedRange<Int64>, count written: Int, topic: String) {
+        switch code {
+        case .none:
+            isBusy = false
+            backoff.reset()
+            count = DeadLetterWriter.maxCount
+            problem = nil
+            partition.group.localGroups.counters.deadLetters += written
+            partition.handle(partition.window.finishDeadLetters(range, moment: partition.moment))
+        case .messageTooLarge where count > 1:
+            count = max(1, Int(range.upperBound - range.lowerBound + 1) / 2)
+            isBusy = false
+            writeNext()
+        default: retry("the topic \(topic) refused them: \(code.message)")
+        }
+    }
+
+    private func retry(_ reason: String, isExpected: Bool = false) {
+        problem = reason
+        isProblemExpected = isExpected
+        if !isExpected {
+            partition.group.localGroups.counters.failedDeadLetters += 1
+            context.logger.warning(
+                "share",
+                message: "cannot write dead letters; trying again. Until then their records count against"
+                    + " share.partition.max.record.locks",
+                fields: [("group", partition.group.id), ("partition", "\(partition.replica.id)"), ("reason", reason)],
+                atMostEvery: .seconds(30))
+        }
+        _ = partition.loop.schedule(at: partition.loop.now + backoff.next()) { [self, partition] in
+            guard !partition.isClosed else { return }
+            isBusy = false
+            writeNext()
+        }
+    }
+}

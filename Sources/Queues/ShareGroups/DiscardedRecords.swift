@@ -1,0 +1,92 @@
+// Remembers the records that a loop's share groups discarded without a dead letter, for the log, the metrics and
+// `martlet group explain`. The stored state only marks them complete, so this information is lost at a restart.
+
+import Basics
+import DataPath
+import Environment
+import Monitoring
+import Partitions
+
+struct DiscardedRecords {
+    private struct Entry {
+        var partition: TopicPartition
+        var cause: DeadLetterCause
+        var count = 0
+        /// The most recent offsets.
+        var offsets: [Int64] = []
+        var deliveryCount: Int16 = 0
+        var time = Instant.none
+    }
+
+    private static let maxGroups = 1000
+    /// Per group.
+    private static let maxEntries = 100
+    private static let maxOffsets = 5
+    /// How long cluster health reports records that exceeded their delivery limit.
+    private static let problemTime = Duration.seconds(3600)
+
+    private var groups: [String: [Entry]] = [:]
+    /// Totals since the node started.
+    private(set) var counts: [DeadLetterCause: Int] = [:]
+
+    mutating func record(_ records: SharePartition.DiscardedRange, of partition: SharePartitionLeader) {
+        let id = partition.group.id
+        let place = partition.replica.id
+        counts[records.cause, default: 0] += records.range.count
+        if records.cause == .tooManyDeliveries {
+            partition.context.logger.warning(
+                "share",
+                message:
+                    "gave up records after their last delivery, and the group keeps no dead letters: set its \(DeadLetterWriter.topicSetting)",
+                fields: [("group", id), ("partition", "\(place)"), ("offsets", "\(records.range)")],
+                atMostEvery: .seconds(10))
+        }
+        if groups[id] == nil, groups.count >= DiscardedRecords.maxGroups { forgetOldest() }
+        var entries = groups.removeValue(forKey: id) ?? []
+        let existing = entries.firstIndex { $0.partition == place && $0.cause == records.cause }
+        var entry = existing.map { entries.remove(at: $0) } ?? Entry(partition: place, cause: records.cause)
+        entry.count += records.range.count
+        entry.offsets = (entry.offsets + records.range.suffix(DiscardedRecords.maxOffsets)).suffix(
+            DiscardedRecords.maxOffsets)
+        entry.deliveryCount = records.deliveryCount
+        entry.time = partition.loop.now
+        groups[id] = entries.suffix(DiscardedRecords.maxEntries - 1) + [entry]
+    }
+
+    /// Forgets the tenth of the groups whose last loss is oldest.
+    private mutating func forgetOldest() {
+        let order = groups.map { ($0.value.last?.time ?? .none, $0.key) }.sorted { $0 < $1 }
+        for (_, id) in order.prefix(DiscardedRecords.maxGroups / 10) { groups[id] = nil }
+    }
+
+    /// The `lost.<topic>-<number>` diagnostic entries.
+    func diagnostics(of groupId: String) -> [(name: String, value: String)] {
+        (groups[groupId] ?? []).map { entry in
+            let parts = [
+                entry.cause.name, "\(entry.count)", "\(entry.deliveryCount)",
+                entry.offsets.map(String.init).joined(separator: ","),
+            ]
+            return ("lost.\(entry.partition)", parts.joined(separator: "\t"))
+        }
+    }
+
+    /// Counts the records over their delivery limit, for groups that discarded one recently.
+    func failures(at now: Instant) -> [(group: String, topic: String, count: Int)] {
+        groups.flatMap { id, entries in
+            entries.filter { $0.cause == .tooManyDeliveries && now < $0.time + DiscardedRecords.problemTime }
+                .map { (id, $0.partition.topic, $0.count) }
+        }
+    }
+}
+
+extension DeadLetterCause {
+    /// The label in metrics and diagnostics.
+    var name: String {
+        switch self {
+        case .rejected: "rejected"
+        case .tooManyDeliveries: "failed"
+        case .expired: "expired"
+        case .overflow: "overflow"
+        }
+    }
+}

@@ -1,0 +1,72 @@
+// Reports why a share group's records are waiting, for the partitions that this node leads. The report is sent as
+// DescribeConfigs entries with a private resource type (Docs/decisions/0006), named by the group ID. Values are
+// tab-separated:
+//
+// - `partition.<topic>-<number>`: the start offset; the offset after which the log has as many records as were never
+//   delivered; the high watermark; the counts of acquired, available, delayed and archiving records, and of complete
+//   records above the start offset
+// - `oldest.<topic>-<number>`: the first incomplete record's offset, state, delivery count, member (may be empty), and
+//   milliseconds until its lock or delay ends
+// - `problem.<topic>-<number>`: why dead letters cannot be written
+// - `standstill.<topic>-<number>`: why new records are not being delivered
+// - `active.<topic>-<number>`: the single active consumer
+// - `lost.<topic>-<number>`, per cause of discarding records without a dead letter: `DeadLetterCause.name`, the record
+//   count, the last record's delivery count, and the latest offsets, comma-separated
+// - `member.<id>`: the number of records that the member has acquired
+
+import Basics
+import Environment
+import Partitions
+
+extension LocalShareGroup {
+    var diagnostics: [(name: String, value: String)] {
+        var entries: [(name: String, value: String)] = []
+        for partition in partitions.values.filter(\.isActive).sorted(by: { $0.replica.id < $1.replica.id }) {
+            let window = partition.window
+            let name = "\(partition.replica.id)"
+            let counts = window.counts
+            let numbers: [Int64] = [
+                window.startOffset, window.endOffset - Int64(counts.fresh), partition.replica.highWatermark.rawValue,
+                Int64(counts.acquired),
+                Int64(counts.available), Int64(counts.delayed), Int64(counts.archiving), Int64(counts.complete),
+            ]
+            entries.append(("partition.\(name)", numbers.map(String.init).joined(separator: "\t")))
+            if let oldest = window.oldest(at: loop.now), oldest.deliveryCount > 0 || oldest.state != .available {
+                let member = oldest.holder.flatMap { sessions.member(of: $0) } ?? ""
+                let parts = [
+                    "\(oldest.offset)", "\(oldest.state)", "\(oldest.deliveryCount)", member.replacing("\t", with: " "),
+                    "\(oldest.remaining.wholeMilliseconds)",
+                ]
+                entries.append(("oldest.\(name)", parts.joined(separator: "\t")))
+            }
+            if settings.hasSingleActive, let member = partition.members.active.flatMap(sessions.member) {
+                entries.append(("active.\(name)", member))
+            }
+            if let problem = partition.deadLetters.problem { entries.append(("problem.\(name)", problem)) }
+            if let stallReason = partition.stallReason { entries.append(("standstill.\(name)", stallReason)) }
+        }
+        return entries + sessions.members.map { ("member.\($0)", "\(acquiredCount(by: $0))") }
+    }
+}
+
+extension SharePartitionLeader {
+    /// Why new records in the log are not being delivered; nil if they are.
+    fileprivate var stallReason: String? {
+        guard case .active = state, window.endOffset < readableEnd.rawValue, window.capacity == 0,
+            window.counts.fresh == 0
+        else {
+            return nil
+        }
+        let settings = window.settings
+        guard settings.maxInFlight <= settings.maxUnfinished else {
+            return
+                "new records wait, since the stored state of the group has room for \(settings.maxUnfinished) unfinished records"
+                + " in the partition (max.message.bytes of __share_group_state)"
+        }
+        let maxDelayed = min(settings.maxDelayed, settings.maxUnfinished - settings.maxInFlight)
+        let delayed = settings.retry.freesWindow ? " and \(maxDelayed) delayed ones" : ""
+        return
+            "new records wait, since the group has reached its limit of \(settings.maxInFlight) unfinished records\(delayed)"
+            + " in the partition (share.partition.max.record.locks)"
+    }
+}

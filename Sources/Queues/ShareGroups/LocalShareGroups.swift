@@ -1,0 +1,291 @@
+// Routes requests to the share groups whose partitions this node leads. A group's sessions, share partitions and parked
+// fetches all belong to one event loop, so they need no locks and see one order of events.
+//
+// The groups of queues run on the last loop, with the AMQP channels. Requests are posted from their connections' loops,
+// and a disconnect always arrives after that connection's last request.
+
+package import Acl
+package import Basics
+package import Bytes
+import ClusterImage
+import Configuration
+package import CoordinatorRuntime
+import Environment
+import MetadataService
+import Monitoring
+package import DataPath
+import Peers
+import ReplicaManagement
+import Synchronization
+import KafkaProtocol
+
+/// A member on one connection.
+package struct ShareClient: Sendable {
+    package let groupId: String
+    let memberId: String
+    let connection: UInt64
+    /// Nil on a node without an authorizer.
+    let subject: AccessSubject?
+
+    package init(groupId: String, memberId: String, connection: UInt64, subject: AccessSubject?) {
+        self.groupId = groupId
+        self.memberId = memberId
+        self.connection = connection
+        self.subject = subject
+    }
+
+    func mayRead(_ topic: String, in view: ClusterView) -> Bool {
+        subject?.may(.read, resource: Resource(.topic, name: topic), by: view.image.accessRules) ?? true
+    }
+}
+
+/// State shared by the share groups of all event loops.
+package final class ShareLoops: Sendable {
+    fileprivate let groups: PerLoop<LocalShareGroups>
+    fileprivate let coordinators: PerLoop<CoordinatorDriver<ShareStateCoordinator>>
+    let sessionCount = Atomic(0)
+
+    package init(count: Int) {
+        groups = PerLoop(count: count)
+        coordinators = PerLoop(count: count)
+    }
+
+    /// The groups on the queue loop.
+    package var onQueueLoop: Confined<LocalShareGroups> { groups[groups.all.count - 1] }
+}
+
+/// The share groups of one loop. Member requests may name any group, and are forwarded to the loop that owns it.
+package final class LocalShareGroups {
+    package let context: LoopContext
+    let loops: ShareLoops
+    package let coordinators: ShareStateCoordinators
+    /// The client for the share coordinators.
+    package let states: ShareStateClient
+    package let initializer: ShareStateInitializer
+    private(set) var groups: [String: LocalShareGroup] = [:]
+    /// The number of loaded share partitions, by topic and group.
+    private var windowCounts: [Uuid: [String: Int]] = [:]
+    private(set) lazy var preloader = SharePartitionPreloader(self)
+    /// The AMQP engine; set only on the queue loop.
+    package var queueFrontend: (any QueueFrontend)?
+    /// A state write that took longer than this does not prove leadership: this broker may have stalled before reading
+    /// the response.
+    private(set) lazy var maxConfirmationAge = Duration.milliseconds(
+        min(5000, context.node.configuration.int("broker.session.timeout.ms") * 2 / 3))
+    var counters = ShareCounters()
+    var losses = DiscardedRecords()
+    /// The size limit of a stored state; nil until the share state topic exists.
+    private(set) var maxStateBytes: Int?
+    private var hasView = false
+    /// Set at shutdown, after which requests no longer wait for records.
+    package var isDraining = false
+    /// Error responses that are being delayed, by connection.
+    private var delayedErrors: [UInt64: [(timer: TimerToken, send: () -> Void)]] = [:]
+
+    package init(_ context: LoopContext, groupCoordinators: GroupCoordinators, among loops: ShareLoops) {
+        self.context = context
+        self.loops = loops
+        coordinators = ShareStateCoordinators(context, among: loops.coordinators)
+        states = ShareStateClient(context, coordinators: coordinators)
+        initializer = ShareStateInitializer(groups: groupCoordinators, states: states, logger: context.logger)
+        loops.groups.set(self, in: context.loop)
+        context.onQueueChange = { [count = context.node.environment.loops.count] topicId in
+            for owner in (0..<count).map({ loops.groups[$0] }) {
+                owner.confinement.post { owner.value.updateTopic(topicId) }
+            }
+        }
+    }
+
+    /// Whether share groups are enabled in the cluster.
+    package var isEnabled: Bool { context.view.image.level(of: "share.version") >= 1 }
+
+    // MARK: From any loop
+
+    /// Handles ShareFetch, including its acknowledgements.
+    package func fetch(
+        _ request: ShareRequest, demand: ShareFetchParameters, completion: @escaping (ShareOutcome) -> Void
+    ) {
+        runOnOwner(
+            request.client.groupId,
+            work: { ShareFetchOperation.start(request, demand: demand, localGroups: $0, respondWith: $1) },
+            completion: completion)
+    }
+
+    /// Handles ShareAcknowledge. Completes when the acknowledgements are stored.
+    package func acknowledge(_ request: ShareRequest, completion: @escaping (ShareOutcome) -> Void) {
+        runOnOwner(
+            request.client.groupId,
+            work: { owner, finish in
+                if let group = owner.groups[request.client.groupId] {
+                    return group.acknowledge(request, finish: finish)
+                }
+                // Only a fetch can open a session.
+                finish(ShareOutcome(request.opensSession ? .invalidShareSessionEpoch : .shareSessionNotFound))
+            }, completion: completion)
+    }
+
+    /// Releases the records that the group's members acquired on a closed connection.
+    package func endConnection(of client: ShareClient) {
+        let owner = owner(of: client.groupId)
+        owner.confinement.post {
+            owner.value.flushDelayedErrors(of: client.connection)
+            owner.value.groups[client.groupId]?.endConnection(client.connection)
+        }
+    }
+
+    /// Completes a connection's parked fetches at shutdown.
+    package func finishFetches(of client: ShareClient) {
+        let owner = owner(of: client.groupId)
+        owner.confinement.post {
+            owner.value.flushDelayedErrors(of: client.connection)
+            owner.value.groups[client.groupId]?.finishFetches(of: client.connection)
+        }
+    }
+
+    /// Reports why a group's records are waiting (`LocalShareGroup+Diagnostics`).
+    package func explain(_ groupId: String, completion: @escaping ([(name: String, value: String)]) -> Void) {
+        runOnOwner(
+            groupId,
+            work: { owner, finish in
+                owner.groups[groupId]?.verifyUnused()
+                owner.explain(groupId, by: owner.context.loop.now + .seconds(1), finish: finish)
+            }, completion: completion)
+    }
+
+    /// Makes the leader of a queue notice that its group was reset, by asking for an explanation. AMQP consumers stay
+    /// subscribed during a reset, so no new member triggers that check. If this request fails, the leader notices at
+    /// its next write.
+    package func announceReset(of groupId: String, completion: @escaping () -> Void) {
+        guard context.view.topic(groupId)?.configuration.queue.isQueue == true,
+            let leader = context.peers.leader(of: TopicPartition(groupId, 0)),
+            context.view.image.brokers[leader]?.supports(.queueRecovery) == true
+        else { return completion() }
+        guard leader != context.node.nodeId else { return explain(groupId) { _ in completion() } }
+        var resource = DescribeConfigsRequest.DescribeConfigsResource()
+        resource.resourceType = DescribeConfigsRequest.shareRecordsType
+        resource.resourceName = groupId
+        let request = DescribeConfigsRequest { $0.resources = [resource] }
+        context.peers.send(leader, request: request, lane: .forwarding, timeout: .seconds(2)) { _ in completion() }
+    }
+
+    /// Passes another broker's AMQP peer messages to the queue loop, and returns the receipt.
+    package func receive(peerMessages: ByteSlice, completion: @escaping (ByteSlice) -> Void) {
+        runOnOwner(
+            "queue.",
+            work: { owner, finish in finish(owner.queueFrontend?.receive(peerMessages: peerMessages) ?? .empty) },
+            completion: completion)
+    }
+
+    /// Waits until `deadline` for share partitions that are still loading.
+    private func explain(
+        _ groupId: String, by deadline: Instant, finish: @escaping ([(name: String, value: String)]) -> Void
+    ) {
+        preloader.loadImmediately(ofQueue: groupId)
+        let group = groups[groupId]
+        guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining
+        else {
+            return finish((group?.diagnostics ?? []) + losses.diagnostics(of: groupId))
+        }
+        _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) {
+            self.explain(groupId, by: deadline, finish: finish)
+        }
+    }
+
+    /// Whether the group belongs to this loop.
+    func owns(_ groupId: String) -> Bool { owner(of: groupId).confinement.isInside }
+
+    private func owner(of groupId: String) -> Confined<LocalShareGroups> {
+        let count = context.node.environment.loops.count
+        let isOfQueue = groupId.utf8.starts(with: "queue.".utf8) || groupId.utf8.starts(with: "queue-".utf8)
+        return loops.groups[isOfQueue ? count - 1 : Int(CoordinatorTopic.partition(of: groupId, count: count))]
+    }
+
+    /// Runs `work` on the group's loop, and delivers its result on the calling loop.
+    private func runOnOwner<Value: Sendable>(
+        _ groupId: String, work: @escaping @Sendable (LocalShareGroups, @escaping (Value) -> Void) -> Void,
+        completion: @escaping (Value) -> Void
+    ) {
+        let owner = owner(of: groupId)
+        guard !owner.confinement.isInside else { return work(self, completion) }
+        let back = Confined(completion, to: context.loop)
+        owner.confinement.post { work(owner.value) { value in back.confinement.post { back.value(value) } } }
+    }
+
+    // MARK: On the group's loop
+
+    /// Returns the group, creating it if `createsIfMissing` is set.
+    func group(_ id: String, createsIfMissing: Bool) -> LocalShareGroup? {
+        if let existing = groups[id] { return existing }
+        guard createsIfMissing else { return nil }
+        let created = LocalShareGroup(id, localGroups: self)
+        groups[id] = created
+        return created
+    }
+
+    func remove(_ group: LocalShareGroup) { if groups[group.id] === group { groups[group.id] = nil } }
+
+    /// Records that a group has loaded or unloaded a share partition.
+    func updateCount(_ groupId: String, topicId: Uuid, change: Int) {
+        let updateCount = (windowCounts[topicId]?[groupId] ?? 0) + change
+        windowCounts[topicId, default: [:]][groupId] = updateCount > 0 ? updateCount : nil
+        if windowCounts[topicId]?.isEmpty ?? false { windowCounts[topicId] = nil }
+    }
+
+    /// Whether another session may open. The limit is node-wide, because one group can put all its members on one loop.
+    var hasCapacity: Bool {
+        loops.sessionCount.load(ordering: .relaxed) < context.replicas.dynamicInt("group.share.max.share.sessions")
+    }
+
+    /// Calls `send` after `delay`, or at once if the connection ends or the node stops.
+    func delayError(_ connection: UInt64, after delay: Duration, send: @escaping () -> Void) {
+        guard !isDraining else { return send() }
+        var timer: TimerToken?
+        timer = context.loop.schedule(at: context.loop.now + delay) {
+            self.delayedErrors[connection]?.removeAll { $0.timer == timer }
+            if self.delayedErrors[connection]?.isEmpty ?? false { self.delayedErrors[connection] = nil }
+            send()
+        }
+        if let timer { delayedErrors[connection, default: []].append((timer, send)) }
+    }
+
+    private func flushDelayedErrors(of connection: UInt64) {
+        for delayed in delayedErrors.removeValue(forKey: connection) ?? [] {
+            context.loop.cancel(delayed.timer)
+            delayed.send()
+        }
+    }
+
+    /// Applies new metadata to the affected groups and topics.
+    package func updateView() {
+        let view = context.view
+        let maxBytes = states.topic?.configuration.maxMessageBytes
+        let hasNewDefaults = view.changes.hasClusterSettings || maxBytes != maxStateBytes
+        maxStateBytes = maxBytes
+        for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
+        let configured =
+            hasView
+            ? view.changes.groups : view.image.configurations.keys.filter { $0.kind == .group }.map(\.name).sorted()
+        for id in configured { preloader.updateGroup(id) }
+        for id in hasView ? view.changed.union(preloader.pendingLeaderTopics).sorted() : view.byId.keys.sorted() {
+            updateTopic(id)
+        }
+        hasView = true
+        coordinators.driver.updateView()
+        queueFrontend?.updateView()
+    }
+
+    private func updateTopic(_ id: Uuid) {
+        for groupId in windowCounts[id]?.keys.sorted() ?? [] { groups[groupId]?.updateView(topic: id) }
+        preloader.updateTopic(id)
+    }
+
+    package func close() {
+        preloader.isClosed = true
+        queueFrontend.take()?.close()
+        for group in groups.values { group.close() }
+        groups = [:]
+        // A loop without connections closes first, while connections on other loops still wait for these responses.
+        for connection in delayedErrors.keys.sorted() { flushDelayedErrors(of: connection) }
+        coordinators.driver.close()
+    }
+}

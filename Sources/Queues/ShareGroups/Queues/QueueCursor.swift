@@ -1,0 +1,147 @@
+// Gives AMQP message-by-message access to a queue's share partition. Kafka share consumers can read the same queue:
+// each record is acquired by either a member or the cursor.
+//
+// Owner: the queue loop.
+
+package import Basics
+package import Bytes
+import KafkaProtocol
+import Log
+package import Monitoring
+package import Partitions
+
+/// A non-Kafka protocol that serves queues. Owner: the queue loop.
+package protocol QueueFrontend: AnyObject {
+    /// Applies new cluster metadata.
+    func updateView()
+    /// Handles encoded messages from another broker, and returns the receipt.
+    func receive(peerMessages: ByteSlice) -> ByteSlice
+    /// Metrics; nil until the front end is first used.
+    var sample: AmqpSample? { get }
+    /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is
+    /// stored.
+    func prepareHandover(_ completion: @escaping () -> Void)
+    func close()
+}
+
+package final class QueueCursor {
+    private let partition: SharePartitionLeader
+    /// Called when records may have arrived, or the share partition has loaded or closed. It must not use the cursor
+    /// synchronously.
+    let onChange: () -> Void
+    private var hasChanged = false
+
+    /// Loads the share partition of group `id`, and keeps it loaded until `close`. This node must lead the replica in
+    /// `epoch`.
+    package init?(
+        _ groups: LocalShareGroups, id: String, replica: Partition, in epoch: LeaderEpoch,
+        onChange: @escaping () -> Void
+    ) {
+        guard let group = groups.group(id, createsIfMissing: true) else { return nil }
+        partition = group.leader(of: replica, in: epoch)
+        self.onChange = onChange
+        partition.cursor = self
+    }
+
+    package var isOpen: Bool { partition.isActive && partition.window.hasStoredStart }
+    package var hasEnded: Bool { !partition.isActive && !partition.isReading || partition.isClosed }
+
+    /// Returns whether this broker is certainly still the leader. If not, starts a check that ends with `onChange`.
+    package func confirmLeadership() -> Bool {
+        if !partition.isConfirmed { partition.confirm() }
+        return partition.isConfirmed
+    }
+
+    /// The end offset of the deliverable records.
+    package var end: Int64 { partition.readableEnd.rawValue }
+    package var readyCount: Int { Int(max(0, end - partition.window.backlogStart)) }
+    package var firstReady: Int64? {
+        if case let first = partition.window.firstReady, first < end { first } else { nil }
+    }
+
+    /// The stored state always fits this many acquired records plus as many other runs, whatever their outcomes.
+    package var maxAcquired: Int { min(10_000, partition.window.settings.maxUnfinished * 2 / 3) }
+    package var hasFewRuns: Bool { partition.window.runs.count < maxAcquired }
+
+    /// Returns nil if the record is not ready.
+    package func deliveryCount(ofReady offset: Int64) -> Int? {
+        partition.window.deliveryCount(ofReady: offset).map { Int($0) }
+    }
+
+    package func deliveryCount(ofAcquired offset: Int64) -> Int {
+        Int(partition.window.state(of: offset)?.deliveryCount ?? 0)
+    }
+
+    package func acquire(_ offset: Int64) -> Bool {
+        hasChanged = true
+        return offset < partition.replica.log.endOffset.rawValue && partition.window.acquireForCursor(offset)
+    }
+
+    package func release(_ offsets: [Int64], wereSent: Bool) {
+        hasChanged = true
+        partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent)
+    }
+
+    package func finish(_ offsets: [Int64], cause: DeadLetterCause?) {
+        hasChanged = true
+        partition.window.finish(held: QueueCursor.ranges(offsets), cause: cause)
+    }
+
+    private static func ranges(_ offsets: [Int64]) -> [ClosedRange<Int64>] {
+        offsets.sorted().reduce(into: []) { ranges, offset in
+            if let last = ranges.last, offset <= last.upperBound + 1 {
+                ranges[ranges.count - 1] = last.lowerBound...offset
+            } else {
+                ranges.append(offset...offset)
+            }
+        }
+    }
+
+    package func purge() {
+        hasChanged = true
+        partition.window.purge(below: end)
+    }
+
+    /// Drops records below the log start offset.
+    package func refresh() { partition.window.updateLogStart(partition.replica.log.startOffset.rawValue) }
+
+    /// Notifies share consumers and length limits of the changes so far.
+    package func publishChanges() {
+        guard exchange(&hasChanged, with: false) else { return }
+        partition.retention?.update()
+        partition.group.serveParked()
+    }
+
+    /// The bounds that the next write stores; nil if they are unknown.
+    package var deliveryBounds: DeliveryBounds? {
+        get { partition.checkpoint.deliveries }
+        set { partition.changeCheckpoint { $0.deliveries = newValue } }
+    }
+
+    /// Writes the changes so far, and reports whether that succeeded.
+    package func store(completion: @escaping (Bool) -> Void) { partition.store { completion($0.code == .none) } }
+
+    /// Unloads the share partition. Its acquired records are ready again after the next load.
+    package func close() {
+        partition.cursor = nil
+        partition.group.remove(partition)
+    }
+}
+
+extension LocalShareGroups {
+    /// Counts the messages and share consumers of a queue that this node leads. Until its state is loaded, all records
+    /// count as ready.
+    package func length(ofQueue replica: Partition) -> (ready: Int, held: Int, members: Int) {
+        preloader.loadImmediately(ofQueue: replica.id.topic)
+        let group = groups[replica.id.topic]
+        let members = group?.sessions.count ?? 0
+        guard let partition = group?.partitions.values.first(where: { $0.replica === replica }), partition.isActive
+        else {
+            return (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, members)
+        }
+        return (
+            Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart)),
+            partition.window.counts.acquired, members
+        )
+    }
+}

@@ -1,0 +1,225 @@
+// Enforces a queue's length limits and retention for one required share group. It drops the oldest records beyond the
+// limit, and tells the partition how large the backlog is and what may be deleted (`Partitions/Partition+Backlog`).
+//
+// Invariant: a record is deletable only after its completion has been stored for `martlet.queue.keep.ms` and the share
+// coordinator has confirmed the state. The group may have been reset without the leader noticing.
+//
+// Owner: the group's loop.
+
+import Basics
+import Configuration
+import Environment
+import Log
+import DataPath
+import Partitions
+
+final class QueueRetention {
+    /// How often the stored state is checked for a reset while the partition relies on the report.
+    private static let checkInterval = Duration.seconds(2)
+
+    /// Owns this object. Pending callbacks capture it strongly.
+    private unowned let partition: SharePartitionLeader
+    private var progress = GroupProgress()
+    private var reported: GroupProgress?
+    /// All records below `offset` were stored as complete by `time`. Offsets ascend.
+    private var completionMarks: [(offset: Offset, time: Instant)] = []
+    private var timer: (token: TimerToken, deadline: Instant)?
+    private var isChecking = false
+    private var retryTime = Instant.none
+    /// The records whose bytes were counted last.
+    private var measured: Range<Offset>?
+    private var isMeasuring = false
+    /// Ascending ranges below `scannedEnd` without deliverable records. Ranges among dropped records are removed.
+    private var skippedRanges: ArraySlice<Range<Int64>> = []
+    private var skippedCount: Int64 = 0
+    private var scannedEnd: Int64 = 0
+    private var isScanning = false
+    private var isClosed = false
+
+    init(_ partition: SharePartitionLeader) { self.partition = partition }
+
+    private var queue: QueueConfiguration { partition.queue }
+    private var log: PartitionLog { partition.replica.log }
+    private var now: Instant { partition.loop.now }
+
+    func applySettings() {
+        reported = nil
+        measured = nil
+    }
+
+    /// Call after the share partition or the log has changed.
+    func update() {
+        if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { dropOldest(keeping: Int64(maximum)) }
+        if queue.maxBytes != nil { measure() }
+        if queue.isQueue { recordCompletion() }
+        progress.passed = Offset(partition.window.backlogStart)
+        report()
+        scheduleTimer()
+    }
+
+    private func report() {
+        guard progress != reported else { return }
+        reported = progress
+        partition.replica.report(progress, of: partition.group.id, in: partition.leaderEpoch)
+    }
+
+    func close() {
+        isClosed = true
+        if let timer { partition.loop.cancel(timer.token) }
+        partition.replica.report(nil, of: partition.group.id, in: partition.leaderEpoch)
+    }
+
+    // MARK: Record limit
+
+    /// Transaction markers and aborted records occupy offsets, but do not count toward the limit.
+    private func dropOldest(keeping maximum: Int64) {
+        let passed = partition.window.backlogStart
+        let end = partition.readableEnd.rawValue
+        guard end - passed > maximum else { return }
+        while let first = skippedRanges.first, first.upperBound <= passed { removeFirstSkippedRange() }
+        guard scan(max(scannedEnd, passed), upTo: end) else { return }
+        while let first = skippedRanges.first, first.lowerBound < end - maximum - skippedCount {
+            removeFirstSkippedRange()
+        }
+        partition.window.dropOldest(until: end - maximum - skippedCount)
+    }
+
+    private func removeFirstSkippedRange() { skippedCount -= Int64(skippedRanges.removeFirst().count) }
+
+    /// Scans batch headers for `skippedRanges`. Returns false if it has not reached `end`; it then resumes with another
+    /// update.
+    private func scan(_ first: Int64, upTo end: Int64) -> Bool {
+        guard first < end else { return true }
+        guard !isScanning else { return false }
+        let resume = { [self, partition] in
+            isScanning = false
+            partition.update()
+        }
+        let budget = ShareBudget(records: 10_000, bytes: 4 << 20, batchSize: 1, isExact: false)
+        do throws(ShareReadError) {
+            let batches = try partition.describe(
+                partition.read(
+                    from: Offset(first), limit: Offset(end), maxRecords: budget.records, maxBytes: budget.bytes))
+            for batch in batches where batch.isSkipped {
+                skippedRanges.append(max(first, batch.first)..<batch.last + 1)
+                skippedCount += batch.last + 1 - max(first, batch.first)
+            }
+            scannedEnd = batches.last.map { $0.last + 1 } ?? end
+            isScanning = scannedEnd < end
+            if isScanning { _ = partition.loop.schedule(at: now, action: resume) }
+        } catch {
+            isScanning = true
+            switch error {
+            case .needsDisk(let offset): partition.load(from: offset, budget: budget, completion: resume)
+            case .failed: _ = partition.loop.schedule(at: now + QueueRetention.checkInterval, action: resume)
+            }
+        }
+        return !isScanning
+    }
+
+    // MARK: Byte limit
+
+    /// Finds the backlog's position in the log, and the records that exceed the byte limit.
+    private struct Measurement: Sendable {
+        typealias Found = (place: LogPlace, firstKept: Offset)
+
+        let log: PartitionLog
+        let waiting: Range<Offset>
+        /// Nil if the queue rejects new records instead of dropping old ones.
+        let maxBytes: Int?
+
+        func run(_ wait: DiskAccess) throws(LogReadError) -> Found {
+            let place = try log.place(of: waiting.lowerBound, wait: wait)
+            guard let maxBytes, log.byteCount(from: place) > maxBytes else { return (place, waiting.lowerBound) }
+            let end = try log.place(of: waiting.upperBound, wait: wait)
+            let excess = log.byteCount(from: place) - log.byteCount(from: end) - maxBytes
+            return (
+                place, try log.offset(excess, bytesAfter: waiting.lowerBound, limit: waiting.upperBound, wait: wait)
+            )
+        }
+    }
+
+    private func measure() {
+        let first = Offset(partition.window.backlogStart)
+        let waiting = first..<(queue.rejectsOnOverflow ? first : max(first, partition.readableEnd))
+        guard !isMeasuring, waiting != measured else { return }
+        measured = waiting
+        let measurement = Measurement(
+            log: log, waiting: waiting, maxBytes: queue.rejectsOnOverflow ? nil : queue.maxBytes)
+        if let found = try? measurement.run(.memoryOnly) { return apply(found, of: waiting) }
+        isMeasuring = true
+        partition.runOnPool {
+            try? measurement.run(.mayBlock)
+        } completion: { [self, partition] found in
+            isMeasuring = false
+            guard !isClosed else { return }
+            // After a failure, the next update measures again.
+            if let found { apply(found, of: waiting) }
+            partition.update()
+        }
+    }
+
+    private func apply(_ found: Measurement.Found, of waiting: Range<Offset>) {
+        progress.place = found.place
+        if found.firstKept > waiting.lowerBound { partition.window.dropOldest(until: found.firstKept.rawValue) }
+    }
+
+    // MARK: Deletion
+
+    private func recordCompletion() {
+        let start = Offset(partition.window.startOffset)
+        guard start > completionMarks.last?.offset ?? progress.deletable, start > log.startOffset else { return }
+        if let last = completionMarks.last, last.time > now {
+            completionMarks[completionMarks.count - 1].offset = start
+            return
+        }
+        // A mark covers everything that completes until its time, which keeps the list short.
+        completionMarks.append((start, now + max(queue.processedRetention / 8, .milliseconds(500))))
+    }
+
+    /// Whether an unnoticed offset reset could make the partition wrongly delete or reject records. With members, a
+    /// reset is noticed when they join.
+    private var isReliedOn: Bool {
+        let refuses = queue.rejectsOnOverflow && queue.hasLimit && progress.passed < partition.replica.highWatermark
+        return progress.deletable > log.startOffset || (refuses && partition.group.sessions.isEmpty)
+    }
+
+    private func scheduleTimer() {
+        let due = completionMarks.first.map { max($0.time + queue.processedRetention, retryTime) } ?? .distantFuture
+        let deadline = isReliedOn ? min(due, now + QueueRetention.checkInterval) : due
+        guard !isChecking, deadline < timer?.deadline ?? .distantFuture else { return }
+        if let timer { partition.loop.cancel(timer.token) }
+        timer = (partition.loop.schedule(at: deadline) { [weak self] in self?.check() }, deadline)
+    }
+
+    /// Asks the share coordinator whether the group has been reset, and releases the records whose keep time is over.
+    private func check() {
+        timer = nil
+        isChecking = true
+        let requestTime = now
+        let hadStart = partition.window.hasStoredStart
+        partition.states.summarize(partition.stateKey) { [self, partition] result in
+            isChecking = false
+            guard !isClosed else { return }
+            guard let stored = try? result.get() else { return checkLater() }
+            guard stored.stateEpoch == partition.window.stateEpoch, stored.startOffset != nil || !hadStart else {
+                return partition.group.remove(partition)
+            }
+            while let mark = completionMarks.first, mark.time + queue.processedRetention <= requestTime {
+                progress.deletable = completionMarks.removeFirst().offset
+            }
+            partition.update()
+            partition.group.removeIfUnused(partition)
+        }
+    }
+
+    /// Nothing is deleted while the coordinator does not respond.
+    private func checkLater() {
+        if progress.deletable > .zero {
+            completionMarks.insert((progress.deletable, now + (.zero - queue.processedRetention)), at: 0)
+        }
+        progress.deletable = .zero
+        retryTime = now + QueueRetention.checkInterval
+        partition.update()
+    }
+}

@@ -1,0 +1,100 @@
+// Determines the expiry times of records before they are delivered. The thread pool decodes the records, unless the
+// topic has no TTL and this leader appended them all without seeing a `martlet-ttl` header.
+
+import Basics
+import Configuration
+import CoordinatorKit
+import DataPath
+import Environment
+import KafkaProtocol
+import Log
+import MetadataService
+import Partitions
+import Records
+import ReplicaManagement
+
+extension SharePartitionLeader {
+    /// How many waiting records have their expiry read ahead, without and with members.
+    private static let lookahead = (alone: 64, withMembers: 1000)
+
+    func readExpiries() {
+        // Read the end first: a TTL header is recorded before its record becomes readable.
+        let end = readableEnd.rawValue
+        if queue.ttl == nil, !hasStaleExpiries, window.expiriesEnd >= replica.ttlHeadersEnd.rawValue {
+            return window.skipExpiries(upTo: end)
+        }
+        window.updateLogStart(replica.log.startOffset.rawValue)
+        let count =
+            group.sessions.isEmpty ? SharePartitionLeader.lookahead.alone : SharePartitionLeader.lookahead.withMembers
+        guard let next = window.nextExpiries(for: count) else { return }
+        window.skipExpiries(upTo: next)
+        // If everything read so far has expired, read a larger chunk.
+        let wanted =
+            window.counts.fresh == 0 && window.expiriesEnd <= window.endOffset && hasReadTraits
+            ? TraitReader.maxCount : count
+        readTraits(from: next, count: min(wanted, max(window.capacity, Int(window.endOffset - next))))
+    }
+
+    /// Whether in-flight records may still have expiries from the topic's previous TTL.
+    private var hasStaleExpiries: Bool { hasReadTraits && window.expiriesEnd < window.endOffset }
+
+    /// Reads the keys, priorities and TTLs of about `count` records on the pool, unless a read is in progress.
+    func readTraits(from next: Int64, count: Int) {
+        let limit = readableEnd
+        let ttl = queue.ttl
+        guard !isReadingTraits, traitsError == nil, next < limit.rawValue else { return }
+        isReadingTraits = true
+        let reader = TraitReader(
+            log: replica.log, range: Offset(next)..<limit, maxCount: min(count, TraitReader.maxCount),
+            isCommittedOnly: group.settings.isCommittedOnly, ttl: ttl)
+        runOnPool(reader.read) { [self] found in
+            if case .failure(.log(.storage(.inBucket))) = found {
+                _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
+                    isReadingTraits = false
+                    update()
+                    group.serveParked()
+                }
+                return
+            }
+            isReadingTraits = false
+            hasReadTraits = true
+            switch found {
+            case .success(let found): if ttl == queue.ttl { add(found, from: next) }
+            // The log start offset advanced during the read.
+            case .failure(.log(.offsetOutOfRange)) where replica.log.startOffset.rawValue > next: break
+            case .failure(.record) where !window.settings.needsTraits && ttl == nil: skipBatch(at: next)
+            case .failure(let error): handle(error)
+            }
+            _ = handleDeadlines()
+            update()
+            group.serveParked()
+        }
+    }
+
+    private func add(_ found: TraitReader.Found, from first: Int64) {
+        guard found.last >= first else { return handle(.log(.offsetOutOfRange)) }
+        if let next = window.nextTraits, first <= next { window.add(found.records, through: found.last) }
+        guard first <= window.expiriesEnd else { return }
+        var moment = moment
+        moment.expiryClock = context.replicas.local.maintenance.time()
+        window.addExpiries(found.records, in: first...found.last, moment: moment)
+    }
+
+    /// Treats an undecodable batch as having no expiry. Members receive it, and can reject it.
+    private func skipBatch(at offset: Int64) {
+        let batch = try? read(from: Offset(offset), limit: readableEnd, maxRecords: 1, maxBytes: 1).first
+        if offset <= window.expiriesEnd { window.skipExpiries(upTo: batch?.header.nextOffset.rawValue ?? offset + 1) }
+    }
+
+    /// The next fetch that finds no records gets the error. Acknowledgements still work.
+    private func handle(_ error: TraitReader.Failure) {
+        traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
+        context.logger.warning(
+            "share", message: "cannot read the keys, priorities and expiries of records; trying again",
+            fields: [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
+        _ = loop.schedule(at: loop.now + .seconds(10)) { [weak self] in
+            self?.traitsError = nil
+            self?.update()
+        }
+    }
+}

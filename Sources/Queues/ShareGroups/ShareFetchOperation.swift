@@ -1,0 +1,300 @@
+// One ShareFetch request: applies its acknowledgements, and acquires records for the member. If there are none, the
+// request parks until records arrive or it times out.
+//
+// Owner: the group's loop.
+
+import Basics
+import Bytes
+import Configuration
+import DataPath
+import Environment
+package import KafkaProtocol
+import MetadataService
+import Monitoring
+import Partitions
+import ReplicaManagement
+
+final class ShareFetchOperation {
+    private enum State {
+        case reading
+        case parked
+        /// The thread pool is loading records into the page cache.
+        case onPool
+        /// The response waits for the acknowledgements to be stored.
+        case read
+        case complete
+    }
+
+    /// Without a controller session, the broker confirms each leadership with a state write. A fetch does this for only
+    /// a few empty partitions: enough to tell the client to look for new leaders, without keeping the broker too busy
+    /// to regain its session.
+    private static let maxEmptyConfirmations = 16
+
+    private let group: LocalShareGroup
+    private let request: ShareRequest
+    private let demand: ShareFetchParameters
+    /// A snapshot from when the request arrived; set by `start`.
+    private var session = ShareSession(holder: 0, connection: 0)
+    private let respondWith: (ShareOutcome) -> Void
+    private let deadline: Instant
+    private var state = State.reading
+    private var timer: TimerToken?
+    private var deliveries: [TopicIdPartition: ShareDelivery] = [:]
+    private var errors: [TopicIdPartition: ErrorCode] = [:]
+    private var emptyConfirmations: Set<TopicIdPartition> = []
+    /// Nil until all acknowledgements are stored or refused.
+    private var acknowledged: [(key: TopicIdPartition, ShareResult)]?
+
+    var client: ShareClient { request.client }
+
+    static func start(
+        _ request: ShareRequest, demand: ShareFetchParameters, localGroups: LocalShareGroups,
+        respondWith: @escaping (ShareOutcome) -> Void
+    ) {
+        let client = request.client
+        let opens = request.opensSession
+        func refuse(_ code: ErrorCode) { respondWith(ShareOutcome(code)) }
+        if opens, !request.acknowledgements.isEmpty { return refuse(.invalidRequest) }
+        if opens, localGroups.groups[client.groupId]?.sessions[client.memberId] == nil, !localGroups.hasCapacity {
+            // Clients retry this error without backoff, so delay it by the request's maximum wait.
+            return localGroups.delayError(client.connection, after: min(demand.wait, .seconds(30))) {
+                refuse(.shareSessionLimitReached)
+            }
+        }
+        guard let group = localGroups.group(client.groupId, createsIfMissing: opens) else {
+            return refuse(.shareSessionNotFound)
+        }
+        do throws(ShareSessionError) {
+            try ShareFetchOperation(request, demand: demand, group: group, respondWith: respondWith).start()
+        } catch {
+            refuse(error.code)
+        }
+    }
+
+    private init(
+        _ request: ShareRequest, demand: ShareFetchParameters, group: LocalShareGroup,
+        respondWith: @escaping (ShareOutcome) -> Void
+    ) {
+        self.request = request
+        self.demand = demand
+        self.group = group
+        self.respondWith = respondWith
+        deadline = group.loop.now + demand.wait
+    }
+
+    private func start() throws(ShareSessionError) {
+        session = try group.apply(request, demand: demand) { results in
+            self.acknowledged = results
+            self.respond()
+        }
+        if request.closesSession || demand.isRenewal { finishReading() } else { read() }
+    }
+
+    // MARK: Reading
+
+    /// Looks for records, unless the response is already on its way.
+    func read() {
+        switch state {
+        case .reading, .parked: break
+        case .onPool, .read, .complete: return
+        }
+        // The member has opened another session.
+        guard group.sessions[client.memberId]?.holder == session.holder else { return finishReading() }
+        let partitions = session.partitions.compactMap {
+            errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil
+        }
+        guard isDue || !errors.isEmpty || !deliveries.isEmpty || hasEnough(partitions) else { return park(partitions) }
+        var isWaiting: [SharePartitionLeader] = []
+        var budget = budget
+        for partition in partitions {
+            do throws(ShareReadError) {
+                if try !read(partition, budget: &budget) { isWaiting.append(partition) }
+            } catch {
+                switch error {
+                case .needsDisk(let offset): return load(partition, offset: offset, budget: budget)
+                case .failed(let code): errors[partition.key] = code
+                }
+            }
+        }
+        if isDue || !deliveries.isEmpty || !errors.isEmpty { finishReading() } else { park(isWaiting) }
+    }
+
+    /// Returns the share partition, which may still be loading. On failure, records the cause in `errors`.
+    private func leader(of key: TopicIdPartition) -> SharePartitionLeader? {
+        func refuse(_ code: ErrorCode) -> SharePartitionLeader? {
+            errors[key] = code
+            group.partitions[key]?.members.remove(session.holder)
+            return nil
+        }
+        let context = group.context
+        guard let topic = context.view.topic(key.topicId) else { return refuse(.unknownTopicId) }
+        guard client.mayRead(topic.name, in: context.view) else { return refuse(.topicAuthorizationFailed) }
+        do throws(PartitionError) {
+            let replica = try context.replica(key.partition, of: topic)
+            guard let epoch = replica.leaderEpoch else { return refuse(.notLeaderOrFollower) }
+            let partition = group.leader(of: replica, in: epoch)
+            partition.wasFetched = true
+            return partition
+        } catch {
+            return refuse(error.code)
+        }
+    }
+
+    private var isDue: Bool { group.loop.now >= deadline }
+
+    private func needsConfirmation(_ partition: SharePartitionLeader) -> Bool {
+        if partition.mayHaveRecords { return true }
+        if emptyConfirmations.count < ShareFetchOperation.maxEmptyConfirmations {
+            emptyConfirmations.insert(partition.key)
+        }
+        return emptyConfirmations.contains(partition.key)
+    }
+
+    /// Returns whether any records were acquired.
+    private func read(_ partition: SharePartitionLeader, budget: inout ShareBudget) throws(ShareReadError) -> Bool {
+        switch partition.state {
+        case .loading: return false
+        case .closed: throw .failed(.notLeaderOrFollower)
+        case .failed(let code):
+            group.remove(partition)
+            throw .failed(code)
+        case .active: if partition.isVerifying { return false }
+        }
+        guard partition.isConfirmed else {
+            guard needsConfirmation(partition) else { return false }
+            partition.confirm()
+            // Another broker may be the leader. Clients retry without backoff, so report that only at the deadline.
+            if isDue { throw .failed(.notLeaderOrFollower) }
+            return false
+        }
+        partition.members.recordFetch(session.holder, until: group.loop.now)
+        guard budget.records > 0 else { return false }
+        let delivery = try partition.deliver(to: session.holder, budget: budget)
+        partition.update()
+        guard !delivery.ranges.isEmpty else { return false }
+        partition.replica.traffic.fetched(delivery.byteCount, hasFailed: false)
+        group.localGroups.counters.delivered += delivery.recordCount
+        deliveries[partition.key] = delivery
+        budget.subtract(delivery)
+        return true
+    }
+
+    /// The remaining record and byte limits.
+    private var budget: ShareBudget {
+        let taken = deliveries.values.reduce(into: (records: 0, bytes: 0)) {
+            $0.records += $1.recordCount
+            $0.bytes += $1.byteCount
+        }
+        var records = demand.maxRecords - taken.records
+        if let maximum = group.settings.maxRecordsPerMember {
+            records = min(records, maximum - group.acquiredCount(by: client.memberId))
+        }
+        return ShareBudget(
+            records: records, bytes: demand.maxBytes - taken.bytes, batchSize: demand.batchSize,
+            isExact: demand.isExact || group.settings.maxRecordsPerMember != nil, isFirst: deliveries.isEmpty)
+    }
+
+    /// Whether the request's minimum bytes are available.
+    private func hasEnough(_ partitions: [SharePartitionLeader]) -> Bool {
+        guard demand.minBytes > 1 else { return true }
+        let wanted = min(demand.minBytes, demand.maxBytes, 1 << 20)
+        return partitions.reduce(0) { $0 + $1.availableByteCount(max: wanted) } >= wanted
+    }
+
+    private func load(_ partition: SharePartitionLeader, offset: Offset, budget: ShareBudget) {
+        stopWaiting()
+        state = .onPool
+        partition.load(from: offset, budget: budget) {
+            guard case .onPool = self.state else { return }
+            self.state = .reading
+            self.read()
+        }
+    }
+
+    // MARK: Parking
+
+    private func park(_ partitions: [SharePartitionLeader]) {
+        // `finishFetches` misses a request that was on the pool when the shutdown began.
+        guard !group.localGroups.isDraining else { return finishReading() }
+        for partition in partitions {
+            partition.watchAppends()
+            partition.members.recordFetch(session.holder, until: deadline)
+        }
+        guard case .reading = state else { return }
+        state = .parked
+        group.park(self)
+        guard timer == nil else { return }
+        timer = group.loop.schedule(at: deadline) {
+            self.timer = nil
+            self.read()
+        }
+    }
+
+    private func stopWaiting() {
+        if case .parked = state { group.unpark(self) }
+        if let timer { group.loop.cancel(timer) }
+        timer = nil
+    }
+
+    /// The client has disconnected: no response is needed.
+    func cancel() {
+        if let timer { group.loop.cancel(timer) }
+        timer = nil
+        state = .complete
+    }
+
+    /// Responds with the records acquired so far.
+    func finish() {
+        switch state {
+        case .reading, .parked, .onPool: finishReading()
+        case .read, .complete: break
+        }
+    }
+
+    // MARK: Response
+
+    private func finishReading() {
+        stopWaiting()
+        state = .read
+        respond()
+    }
+
+    private func respond() {
+        guard case .read = state, let acknowledged else { return }
+        state = .complete
+        let results = Dictionary(acknowledged.map { ($0.key, $0.1) }) { first, _ in first }
+        var outcome = ShareOutcome(.none)
+        outcome.lockMilliseconds = group.settings.lockMilliseconds
+        var named = request.opensSession ? session.partitions : []
+        named += acknowledged.map(\.key) + deliveries.keys.sorted() + errors.keys.sorted()
+        var existing: Set<TopicIdPartition> = []
+        outcome.parts = named.filter { existing.insert($0).inserted }.map { key in
+            let code = (errors[key] ?? .none).forFetch
+            let delivery = deliveries[key]
+            return ShareOutcome.Part(
+                key: key, code: code, acknowledged: results[key], ranges: delivery?.ranges ?? [],
+                chunks: delivery?.chunks ?? [],
+                leader: group.leader(of: key, after: code.isError ? code : results[key]?.code ?? .none))
+        }
+        group.sessions.rotate(client.memberId, served: Set(deliveries.keys))
+        respondWith(outcome)
+    }
+}
+
+extension ErrorCode {
+    /// Maps a partition error to one that share consumers tolerate. The Java client and librdkafka treat any other code
+    /// as fatal.
+    package var forFetch: ErrorCode {
+        switch self {
+        case .none, .unknownServerError, .corruptMessage, .unknownTopicOrPartition, .notLeaderOrFollower,
+            .replicaNotAvailable,
+            .topicAuthorizationFailed, .kafkaStorageError, .fencedLeaderEpoch, .unknownLeaderEpoch, .offsetNotAvailable,
+            .unknownTopicId, .inconsistentTopicId:
+            self
+        case .fencedStateEpoch, .leaderNotAvailable: .notLeaderOrFollower
+        // The log start offset advanced after it was last checked.
+        case .offsetOutOfRange: .offsetNotAvailable
+        default: .unknownServerError
+        }
+    }
+}

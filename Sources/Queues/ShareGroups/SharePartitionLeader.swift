@@ -1,0 +1,554 @@
+// Runs one share partition (KIP-932) on the partition's leader. `window` is the state machine of the in-flight records;
+// this class does its I/O and timers.
+//
+// States: it loads the stored state from the share coordinator, which fences earlier leaders, and then is active until
+// a leader change, an offset reset or idleness closes it. One state write is in flight at a time, and later changes
+// share the next.
+//
+// Failures: coordinator errors are retried with backoff, and members keep their records. A fencing error closes the
+// share partition. State that refers to records that the log has lost is truncated before anything is delivered.
+//
+// Owner: the group's loop.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import CoordinatorKit
+import DataPath
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import Log
+import MetadataService
+import Monitoring
+import Partitions
+import ReplicaManagement
+import Synchronization
+
+final class SharePartitionLeader {
+    enum State {
+        /// The stored state is being read. Fetches wait.
+        case loading
+        case active
+        /// Loading failed. The next fetch gets the error, and the one after it retries.
+        case failed(ErrorCode)
+        /// Leadership has moved, or the share partition is unused.
+        case closed
+    }
+
+    let key: TopicIdPartition
+    let replica: Partition
+    let leaderEpoch: LeaderEpoch
+    /// The group retains this object until it removes it. This reference keeps the group alive for callbacks that are
+    /// still pending then.
+    let group: LocalShareGroup
+    private(set) var state = State.loading
+    /// Set during `verify`. Delivery pauses, but acknowledgements continue.
+    private(set) var isVerifying = false
+    var window: SharePartition
+    /// Each write stores the latest checkpoint.
+    private(set) var checkpoint = ShareCheckpoint()
+    private var encodedCheckpoint = ByteSlice.empty
+    /// While the state loads: the offset from which it was found invalid, and whether the coordinator has accepted its
+    /// truncation.
+    private var truncationEnd = Int64.max
+    private var hasTruncated = false
+    /// When the oldest read or write of the state began that has not succeeded yet.
+    private(set) var waitingSince: Instant?
+    /// Completions of the acknowledgements that the next write stores.
+    private var waiting: [(ShareResult) -> Void] = []
+    /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
+    private var inFlight: [(ShareResult) -> Void] = []
+    private var timer: (token: TimerToken, deadline: Instant)?
+    private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
+    /// Blocks writes during the backoff.
+    private var isWaitingToRetry = false
+    private var lastWrite = Instant(nanoseconds: .min)
+    /// Until this time, the last successful write proves that no other broker leads the partition.
+    private var confirmedUntil = Instant(nanoseconds: .min)
+    private var appendWatch: Partition.WatchToken?
+    lazy var deadLetters = DeadLetterWriter(self)
+    /// Nil unless the topic names the group in `martlet.queue.groups`, or is its queue.
+    private(set) var retention: QueueRetention?
+    /// The topic's queue settings.
+    private(set) var queue = QueueConfiguration([:])
+    var members = MemberSelector()
+    /// Set while AMQP serves the queue.
+    weak var cursor: QueueCursor?
+    /// False if the share partition was only preloaded, to find out whether the group consumes the topic.
+    var wasFetched = false
+    /// Whether the pool is reading record keys, priorities and TTLs.
+    var isReadingTraits = false
+    var hasReadTraits = false
+    /// The error of that read, until a fetch has reported it.
+    var traitsError: ErrorCode?
+    var sparseBatches = SparseBatches()
+
+    private static let loadBackoff = Backoff(fixed: .milliseconds(100))
+    private static let confirmationTime = Duration.seconds(1)
+
+    init(_ group: LocalShareGroup, key: TopicIdPartition, replica: Partition, leaderEpoch: LeaderEpoch) {
+        self.group = group
+        self.key = key
+        self.replica = replica
+        self.leaderEpoch = leaderEpoch
+        window = SharePartition(startOffset: 0, stateEpoch: 0, settings: group.settings.window)
+        if let topic = group.context.view.topic(key.topicId) { apply(topic) }
+    }
+
+    var context: LoopContext { group.context }
+    var states: ShareStateClient { group.localGroups.states }
+    var loop: any EventLoop { group.loop }
+    var moment: Moment { Moment(now: loop.now, wallClock: context.node.wallClock) }
+    var stateKey: SharePartitionKey {
+        SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition)
+    }
+    var isClosed: Bool { if case .closed = state { true } else { false } }
+    var isActive: Bool { if case .active = state { true } else { false } }
+    /// Whether the stored state is being read.
+    var isReading: Bool { if case .loading = state { true } else { isVerifying } }
+
+    // MARK: Stored state
+
+    /// Reads the stored state. From then on, the coordinator rejects writes from earlier leaders.
+    func load() {
+        state = .loading
+        waitingSince = waitingSince ?? loop.now
+        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+            guard !isClosed else { return }
+            switch result {
+            case .success(let stored): begin(with: stored)
+            case .failure(let error) where error.code == .invalidRequest && retention != nil: initializeState()
+            case .failure(let error) where error.code.invalidatesState: fail(error.code)
+            case .failure(let error):
+                // Keep fetches parked, because some clients treat a coordinator error as fatal.
+                logProblem(error.code)
+                loadLater()
+            }
+        }
+    }
+
+    private func loadLater() {
+        _ = loop.schedule(at: loop.now + SharePartitionLeader.loadBackoff.delay) { [weak self] in
+            if let self, !isClosed { load() }
+        }
+    }
+
+    /// Initializes the state of a queue's required group before any member has joined.
+    private func initializeState() {
+        states.initialize(stateKey, stateEpoch: ShareState.firstEpoch, startOffset: nil) { [self] code in
+            guard !isClosed else { return }
+            if code.isError { loadLater() } else { load() }
+        }
+    }
+
+    private func fail(_ code: ErrorCode) {
+        state = .failed(code)
+        waitingSince = nil
+        cursor?.onChange()
+        group.localGroups.preloader.finishLoading(stateKey)
+        guard wasFetched, !group.sessions.isEmpty else { return group.remove(self) }
+        logProblem(code)
+        group.serveParked()
+    }
+
+    private func logProblem(_ code: ErrorCode) {
+        context.logger.warning(
+            "share", message: "cannot find where a share group is in a partition; trying again",
+            fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
+            atMostEvery: .seconds(10))
+    }
+
+    private func begin(with stored: ShareState) {
+        let epochs = replica.log.epochs
+        let offsets = replica.log.startOffset..<replica.log.endOffset
+        // After a change of role, the log may already have been truncated for another leader.
+        guard replica.leaderEpoch == leaderEpoch else { return fail(.notLeaderOrFollower) }
+        checkpoint = ShareCheckpoint(stored.checkpoint) ?? ShareCheckpoint()
+        let hasEpochs = !checkpoint.epochs.isEmpty
+        let validEnd = min(truncationEnd, checkpoint.validEnd(in: epochs, offsets: offsets).rawValue)
+        changeCheckpoint {
+            $0.recordEpochs(of: epochs)
+            $0.deliveries?.truncate(to: validEnd)
+            if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
+        }
+        guard let start = stored.startOffset else {
+            return retention == nil && !wasFetched ? fail(.invalidRequest) : findStart(stored.stateEpoch)
+        }
+        guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
+        var window = SharePartition(stored, startOffset: start, settings: group.settings.window, moment: moment)
+        // An offset that was reset, or stored by an older release, is protected only once the epochs are stored with
+        // it.
+        if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
+        activate(window)
+    }
+
+    /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has
+    /// stored that.
+    private func truncate(_ stored: ShareState, to end: Int64) {
+        let start = min(stored.startOffset ?? end, end)
+        // Apache Kafka and older releases ignore a truncation. A reset also discards valid acknowledgements, but skips
+        // nothing.
+        guard !hasTruncated else {
+            return states.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) { [self] _ in
+                loadLater()
+            }
+        }
+        // The log may grow until the state is read again.
+        truncationEnd = end
+        states.write(
+            stateKey, change: ShareWrite(startOffset: start, completeCount: 0, batches: []),
+            stateEpoch: stored.stateEpoch,
+            leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint, truncatingAt: end
+        ) { [self] code in
+            guard !isClosed else { return }
+            guard code == .none else { return loadLater() }
+            hasTruncated = true
+            context.logger.warning(
+                "share",
+                message:
+                    "a share group was ahead of its log, which has probably lost records; new records at these offsets are delivered",
+                fields: [
+                    ("group", group.id), ("partition", "\(replica.id)"), ("offsets", "\(end)-\(stored.endOffset - 1)"),
+                ], bypassRateLimit: true)
+            load()
+        }
+    }
+
+    func changeCheckpoint(_ change: (inout ShareCheckpoint) -> Void) {
+        change(&checkpoint)
+        checkpoint.revision &+= 1
+        encodedCheckpoint = checkpoint.encoded
+    }
+
+    private func activate(_ window: SharePartition) {
+        self.window = window
+        self.window.forgetExpiries()
+        state = .active
+        waitingSince = nil
+        group.localGroups.preloader.finishLoading(stateKey)
+        update()
+        group.serveParked()
+    }
+
+    /// Chooses the start offset. Delivery waits until it is stored, because another leader could choose differently.
+    private func findStart(_ stateEpoch: Int32) {
+        let finish = { (offset: Offset) in
+            self.activate(
+                SharePartition(
+                    startOffset: offset.rawValue, stateEpoch: stateEpoch, settings: self.group.settings.window))
+        }
+        // A queue's required group must not skip records.
+        switch retention == nil ? group.settings.start : .earliest {
+        case .earliest: finish(replica.log.startOffset)
+        case .latest: finish(replica.highWatermark)
+        case .age(let age):
+            let time = Timestamp(milliseconds: context.node.wallClock.milliseconds - age.wholeMilliseconds)
+            let limit = replica.highWatermark
+            context.findOffset(at: time, in: replica, limit: limit, while: { !self.isClosed }) { found in
+                switch found {
+                case .success(let offset): finish(offset ?? limit)
+                case .failure: self.fail(.kafkaStorageError)
+                }
+            }
+        }
+    }
+
+    /// Checks whether the group's offsets were reset. If so, unloads the share partition, and the next fetch loads the
+    /// new state.
+    func verify() {
+        guard case .active = state, !isVerifying else { return }
+        isVerifying = true
+        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+            guard !isClosed else { return }
+            isVerifying = false
+            switch result {
+            case .success(let stored): if !window.matches(stored) { group.remove(self) }
+            // A reset needs the coordinator too, and each write checks the state epoch again.
+            case .failure(let error): if error.code.invalidatesState { group.remove(self) }
+            }
+            group.serveParked()
+        }
+    }
+
+    /// Whether this broker can be sure of its leadership. Without a controller session, only a recent state write
+    /// proves it: the coordinator rejects writes once a newer leader has read the state.
+    var isConfirmed: Bool { loop.now < max(context.node.sessionEnd, confirmedUntil) }
+
+    /// Confirms leadership with a state write, and then wakes the parked fetches.
+    func confirm() {
+        guard !window.isWriting else { return }
+        window.requestWrite()
+        if !isWaitingToRetry { update() }
+    }
+
+    /// Runs `work` on the pool. Drops the result if the share partition has closed meanwhile.
+    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void) {
+        context.runOnPool(work) { if !self.isClosed { completion($0) } }
+    }
+
+    // MARK: Changes
+
+    /// Applies a member's acknowledgements. Completes when their write succeeds or fails.
+    func acknowledge(
+        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], completion: @escaping (ShareResult) -> Void
+    ) {
+        guard case .active = state else { return completion(ShareResult(.unknownTopicOrPartition)) }
+        window.updateLogStart(replica.log.startOffset.rawValue)
+        for holder in holders { members.recordAcknowledgement(holder, at: loop.now) }
+        do throws(ShareAcknowledgeError) {
+            let needed = try window.acknowledge(
+                acknowledgements, by: holders, mayWrite: !isWaitingToRetry, moment: moment)
+            if case .none = needed { return completion(ShareResult(.none)) }
+            for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
+            waiting.append(completion)
+            if case .begun(let write) = needed { send(write) }
+            update()
+        } catch {
+            completion(ShareResult(error))
+        }
+    }
+
+    /// Writes the pending changes, and reports the result.
+    func store(_ completion: @escaping (ShareResult) -> Void) {
+        guard case .active = state else { return completion(ShareResult(.notLeaderOrFollower)) }
+        waiting.append(completion)
+        window.requestWrite()
+        update()
+    }
+
+    func release(_ holder: Int32) {
+        guard !isClosed else { return }
+        members.remove(holder)
+        var effects = window.release(holder, moment: moment)
+        // Records may have been reserved for this member.
+        effects.isDeliverable = true
+        handle(effects)
+    }
+
+    func handle(_ effects: SharePartition.Effects) {
+        for records in effects.discarded { group.localGroups.losses.record(records, of: self) }
+        update()
+        if effects.isDeliverable || group.settings.hasSingleActive { group.serveParked() }
+    }
+
+    /// Starts whatever the current state needs: a write, a timer, dead letters or an expiry scan.
+    func update() {
+        guard case .active = state else { return }
+        if hasBackgroundWork {
+            // Watch before reading the log, so that no append is missed.
+            watchAppends()
+            window.updateLogStart(replica.log.startOffset.rawValue)
+            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = skipEmptyBatches() }
+            retention?.update()
+            readExpiries()
+        }
+        if !isWaitingToRetry, let write = window.beginWrite(moment) { send(write) }
+        if !isWaitingToRetry, !window.isWriting { waitingSince = nil }
+        scheduleTimer()
+        deadLetters.writeNext()
+        cursor?.onChange()
+    }
+
+    private func send(_ write: ShareWrite) {
+        precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
+        inFlight = waiting
+        waiting = []
+        lastWrite = loop.now
+        waitingSince = waitingSince ?? lastWrite
+        states.write(
+            stateKey, change: write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue,
+            checkpoint: encodedCheckpoint
+        ) { [self] code in
+            finishWrite(code)
+        }
+    }
+
+    private func finishWrite(_ code: ErrorCode) {
+        guard !isClosed else { return }
+        precondition(window.isWriting, "a write ends once")
+        let finished = inFlight
+        inFlight = []
+        let result = ShareResult(code.forMembers)
+        if code.invalidatesState {
+            group.remove(self)
+            for completion in finished { completion(result) }
+            return group.serveParked()
+        }
+        if code == .none { waitingSince = nil }
+        let wasConfirmed = isConfirmed
+        let effects = window.finishWrite(isStored: code == .none, moment: moment)
+        for completion in finished { completion(result) }
+        if code == .none {
+            writeBackoff.reset()
+            confirmedUntil = min(
+                loop.now + SharePartitionLeader.confirmationTime, lastWrite + group.localGroups.maxConfirmationAge)
+            if !wasConfirmed { group.serveParked() }
+        } else {
+            context.logger.warning(
+                "share", message: "cannot store the state of a share partition; trying again",
+                fields: [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")],
+                atMostEvery: .seconds(10))
+            isWaitingToRetry = true
+            _ = loop.schedule(at: loop.now + writeBackoff.next()) { [weak self] in
+                self?.isWaitingToRetry = false
+                self?.update()
+            }
+        }
+        handle(effects)
+        group.removeIfUnused(self)
+    }
+
+    // MARK: Time
+
+    /// Does nothing if the timer is already early enough.
+    private func scheduleTimer() {
+        guard let deadline = window.nextDeadline else { return }
+        if let timer {
+            guard deadline < timer.deadline else { return }
+            loop.cancel(timer.token)
+        }
+        let token = loop.schedule(at: deadline) { [weak self] in self?.expire() }
+        timer = (token, deadline)
+    }
+
+    private func expire() {
+        timer = nil
+        guard case .active = state else { return }
+        handle(handleDeadlines())
+        group.removeIfUnused(self)
+    }
+
+    /// Processes lock timeouts, retry delays and record expiry.
+    func handleDeadlines() -> SharePartition.Effects {
+        guard let deadline = window.nextDeadline, deadline <= loop.now else { return SharePartition.Effects() }
+        let effects = window.expire(moment)
+        group.localGroups.counters.expired += effects.revokedCount
+        return effects
+    }
+
+    /// Wakes the group's fetches when the high watermark advances.
+    func watchAppends() {
+        guard appendWatch == nil, !isClosed else { return }
+        let owner = Confined(self, to: loop)
+        let onAppend: @Sendable () -> Void = {
+            owner.confinement.post { owner.value.handleAppend() }
+        }
+        appendWatch = replica.watch(above: replica.highWatermark, notify: onAppend)
+        if appendWatch == nil { onAppend() }
+    }
+
+    private func handleAppend() {
+        guard !isClosed else { return }
+        appendWatch = nil
+        group.serveParked()
+        guard hasBackgroundWork else { return }
+        update()
+        group.removeIfUnused(self)
+    }
+
+    // MARK: Metadata changes and unloading
+
+    func updateView(_ view: ClusterView) {
+        guard replica.leaderEpoch == leaderEpoch, let topic = view.topic(key.topicId),
+            topic.replicas[key.partition] === replica
+        else {
+            return group.remove(self)
+        }
+        window.settings = group.settings.window
+        apply(topic)
+        update()
+        group.removeIfUnused(self)
+    }
+
+    private func apply(_ topic: TopicView) {
+        if topic.configuration.queue.ttl != queue.ttl { window.forgetExpiries() }
+        queue = topic.configuration.queue
+        guard queue.groups(ofTopic: topic.name).contains(group.id) else {
+            retention?.close()
+            retention = nil
+            return
+        }
+        retention = retention ?? QueueRetention(self)
+        retention?.applySettings()
+    }
+
+    /// Whether the share partition has work without members: expiry or queue retention.
+    var hasBackgroundWork: Bool { retention != nil || queue.ttl != nil || replica.hasSeenTtl.load(ordering: .relaxed) }
+
+    /// Whether the share partition can be unloaded without losing state or pending work.
+    func mayUnload() -> Bool {
+        guard cursor == nil, isIdle, !(hasBackgroundWork && isReading) else { return false }
+        if skipEmptyBatches() { update() }
+        return isIdle && !(hasBackgroundWork && isActive && replica.hasRecords)
+    }
+
+    /// Advances past trailing batches without deliverable records, such as transaction markers, which would otherwise
+    /// count as lag forever. Returns whether it advanced.
+    private func skipEmptyBatches() -> Bool {
+        guard case .active = state, window.startOffset == window.endOffset, window.endOffset < readableEnd.rawValue,
+            let batches = try? read(
+                from: Offset(window.endOffset), limit: readableEnd, maxRecords: 500, maxBytes: 64 << 10),
+            let descriptions = try? describe(batches)
+        else { return false }
+        return window.skipEmptyBatches(descriptions)
+    }
+
+    /// Whether the stored state fully describes the share partition.
+    private var isIdle: Bool {
+        guard case .active = state else { return true }
+        let counts = window.counts
+        return !window.isWriting && !window.needsWrite && counts.acquired + counts.delayed + counts.archiving == 0
+    }
+
+    func close() {
+        guard !isClosed else { return }
+        state = .closed
+        cursor?.onChange()
+        retention?.close()
+        group.localGroups.preloader.finishLoading(stateKey)
+        if let timer { loop.cancel(timer.token) }
+        timer = nil
+        if let appendWatch { replica.unwatch(appendWatch) }
+        appendWatch = nil
+        let open = inFlight + waiting
+        inFlight = []
+        waiting = []
+        for completion in open { completion(ShareResult(.notLeaderOrFollower)) }
+    }
+}
+
+extension ErrorCode {
+    /// Whether this coordinator error means that the loaded state is outdated. A deleted state gives INVALID_REQUEST.
+    fileprivate var invalidatesState: Bool {
+        [.fencedLeaderEpoch, .fencedStateEpoch, .unknownTopicOrPartition, .groupIdNotFound, .invalidRequest].contains(
+            self)
+    }
+
+    /// Maps a coordinator error to the acknowledgement error for members.
+    fileprivate var forMembers: ErrorCode {
+        switch self {
+        case .none, .groupIdNotFound, .unknownTopicOrPartition, .kafkaStorageError: self
+        case .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator: .coordinatorNotAvailable
+        case .fencedLeaderEpoch, .fencedStateEpoch: .notLeaderOrFollower
+        default: .unknownServerError
+        }
+    }
+}
+
+extension ShareResult {
+    fileprivate init(_ error: ShareAcknowledgeError) {
+        switch error {
+        case .notDelivered(let offset):
+            self.init(.invalidRequest, message: "The record at offset \(offset) was not delivered to any member.")
+        case .notHeld(let offset):
+            self.init(
+                .invalidRecordState,
+                message: "The member does not have the record at offset \(offset), or has acknowledged it already.")
+        case .renewalIsOff:
+            self.init(
+                .invalidRecordState, message: "The group renews no locks: share.renew.acknowledge.enable is false.")
+        }
+    }
+}

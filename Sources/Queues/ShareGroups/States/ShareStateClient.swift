@@ -1,0 +1,319 @@
+// The client for share coordinators, which store share partition state. Each call goes to the state's coordinator, and
+// is retried until a deadline while that is unknown or unresponsive.
+//
+// Owner: one event loop.
+
+import Basics
+import Bytes
+import ClusterImage
+import CoordinatorRuntime
+import DataPath
+import Environment
+import KafkaConnection
+package import KafkaProtocol
+import MetadataService
+import Peers
+import ReplicaManagement
+
+/// A share partition's progress, without per-record state.
+struct ShareStateSummary: Hashable, Sendable {
+    var stateEpoch: Int32
+    /// The epoch of the leader that has read the state last.
+    var leaderEpoch: Int32
+    /// Nil if no record was delivered yet.
+    var startOffset: Int64?
+    var completeCount: Int32?
+}
+
+package final class ShareStateClient {
+    fileprivate let context: LoopContext
+    fileprivate let coordinators: ShareStateCoordinators
+    private var isCreatingTopic = false
+    private lazy var reads = ShareStateSender<ReadShareGroupStateRequest>(self)
+    private lazy var writes = ShareStateSender<WriteShareGroupStateRequest>(self)
+    private lazy var initializations = ShareStateSender<InitializeShareGroupStateRequest>(self)
+    private lazy var deletions = ShareStateSender<DeleteShareGroupStateRequest>(self)
+    private lazy var summaries = ShareStateSender<ReadShareGroupStateSummaryRequest>(self)
+
+    init(_ context: LoopContext, coordinators: ShareStateCoordinators) {
+        self.context = context
+        self.coordinators = coordinators
+    }
+
+    /// The share state topic, if it exists.
+    var topic: TopicView? { context.view.topic(CoordinatorTopic.shares.name) }
+
+    package func createTopicIfMissing() {
+        guard topic == nil, !isCreatingTopic else { return }
+        isCreatingTopic = true
+        CoordinatorTopic.shares.createIfMissing(context) { [weak self] in self?.isCreatingTopic = false }
+    }
+
+    /// Returns the coordinator of `key`, if known. Creates the share state topic if necessary.
+    fileprivate func coordinator(of key: SharePartitionKey) -> NodeId? {
+        createTopicIfMissing()
+        return context.peers.coordinator(of: key.description, in: .shares)
+    }
+
+    /// Reads the state, which fences leaders with earlier epochs.
+    func read(
+        _ key: SharePartitionKey, leaderEpoch: Int32,
+        completion: @escaping (Result<ShareState, ShareStateError>) -> Void
+    ) {
+        let operation = ReadShareGroupStateRequest.PartitionData {
+            $0.leaderEpoch = leaderEpoch
+            $0.keepsCheckpoint = true
+        }
+        reads.send(operation, of: key) { result in
+            completion(
+                result.map {
+                    var state = ShareState(
+                        stateEpoch: $0.stateEpoch, startOffset: $0.startOffset.ifNotNegative,
+                        batches: $0.stateBatches.compactMap { ShareStateBatch($0) })
+                    state.checkpoint = $0.checkpoint
+                    return state
+                })
+        }
+    }
+
+    /// Stores a leader's changes. A partition's writes are sent one at a time, in order. A fencing error means that the
+    /// caller's state is outdated.
+    func write(
+        _ key: SharePartitionKey, change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32, checkpoint: ByteSlice,
+        truncatingAt end: Int64? = nil,
+        completion: @escaping (ErrorCode) -> Void
+    ) {
+        let operation = WriteShareGroupStateRequest.PartitionData {
+            $0.stateEpoch = stateEpoch
+            $0.leaderEpoch = leaderEpoch
+            $0.checkpoint = checkpoint
+            $0.truncationOffset = end ?? -1
+            $0.startOffset = change.startOffset
+            $0.deliveryCompleteCount = change.completeCount
+            $0.stateBatches = change.batches.map { WriteShareGroupStateRequest.StateBatch($0) }
+        }
+        writes.send(operation, of: key) { completion($0.code) }
+    }
+
+    /// Resets the state. Without `startOffset`, the first leader applies `share.auto.offset.reset`.
+    func initialize(
+        _ key: SharePartitionKey, stateEpoch: Int32, startOffset: Int64?, completion: @escaping (ErrorCode) -> Void
+    ) {
+        let operation = InitializeShareGroupStateRequest.PartitionData {
+            $0.stateEpoch = stateEpoch
+            $0.startOffset = startOffset ?? -1
+        }
+        initializations.send(operation, of: key) { completion($0.code) }
+    }
+
+    /// Deleting a missing state succeeds.
+    func delete(_ key: SharePartitionKey, completion: @escaping (ErrorCode) -> Void) {
+        deletions.send(DeleteShareGroupStateRequest.PartitionData(), of: key) { completion($0.code) }
+    }
+
+    func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void)
+    {
+        // Without the topic there is no state, and a read must not create it.
+        guard topic != nil else {
+            return context.loop.runNext { completion(.success(ShareStateSummary(stateEpoch: 0, leaderEpoch: 0))) }
+        }
+        summaries.send(ReadShareGroupStateSummaryRequest.PartitionData { $0.leaderEpoch = -1 }, of: key) { result in
+            completion(
+                result.map {
+                    ShareStateSummary(
+                        stateEpoch: $0.stateEpoch, leaderEpoch: $0.leaderEpoch,
+                        startOffset: $0.startOffset.ifNotNegative,
+                        completeCount: $0.deliveryCompleteCount.ifNotNegative)
+                })
+        }
+    }
+}
+
+/// Batches the calls of one request type. The calls of a loop iteration share one request per broker. They are split by
+/// group for an older broker, and for this broker in a cluster, where batching saves no network traffic and would make
+/// groups wait for each other's replication. Each partition has one call in flight.
+private final class ShareStateSender<Request: ShareStateRequest> {
+    typealias Operation = Request.Topic.Partition
+    typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
+
+    private final class Pending {
+        let key: SharePartitionKey
+        let operation: Operation
+        let deadline: Instant
+        let completion: (Outcome) -> Void
+        var backoff = Backoff(from: .milliseconds(20), to: .seconds(1))
+
+        init(_ key: SharePartitionKey, operation: Operation, deadline: Instant, completion: @escaping (Outcome) -> Void)
+        {
+            self.key = key
+            self.operation = operation
+            self.deadline = deadline
+            self.completion = completion
+        }
+    }
+
+    private struct Destination: Hashable, Comparable {
+        var broker: NodeId
+        /// Empty for all groups.
+        var groupId: String
+
+        static func < (left: Destination, right: Destination) -> Bool {
+            (left.broker, left.groupId) < (right.broker, right.groupId)
+        }
+    }
+
+    /// Includes retries.
+    private static var timeout: Duration { .seconds(15) }
+    /// Limits queued calls. More than one per led partition is rare.
+    private static var maxWaiting: Int { 100_000 }
+    private static var maxPartitionsPerRequest: Int { 1000 }
+
+    private let context: LoopContext
+    private unowned let client: ShareStateClient
+    /// The calls of each partition; the first one is in flight.
+    private var queues: [SharePartitionKey: [Pending]] = [:]
+    /// The number of calls in `queues`. `0 <= waitingCount <= maxWaiting`.
+    private var waitingCount = 0
+    /// The calls to send at the end of this loop iteration, each the head of its queue.
+    private var outgoing: [Pending] = []
+
+    init(_ client: ShareStateClient) {
+        self.client = client
+        context = client.context
+    }
+
+    /// Sends a call to the coordinator of `key`. Completes exactly once, and never synchronously.
+    func send(_ operation: Operation, of key: SharePartitionKey, completion: @escaping (Outcome) -> Void) {
+        guard waitingCount < ShareStateSender.maxWaiting else {
+            return context.loop.runNext { completion(.failure(ShareStateError(.coordinatorNotAvailable))) }
+        }
+        waitingCount += 1
+        var operation = operation
+        operation.partition = key.partition
+        let pending = Pending(
+            key, operation: operation, deadline: context.loop.now + ShareStateSender.timeout, completion: completion)
+        queues[key, default: []].append(pending)
+        if queues[key]?.count == 1 { begin(pending) }
+    }
+
+    private func begin(_ pending: Pending) {
+        assert(queues[pending.key]?.first === pending, "only the first call for a partition is in flight")
+        outgoing.append(pending)
+        guard outgoing.count == 1 else { return }
+        context.loop.runNext { [weak self] in self?.sendOutgoing() }
+    }
+
+    private func sendOutgoing() {
+        let calls = outgoing
+        outgoing = []
+        var byDestination: [Destination: [Pending]] = [:]
+        for pending in calls {
+            if let broker = client.coordinator(of: pending.key) {
+                let brokers = context.view.image.brokers
+                let combinesGroups =
+                    brokers[broker]?.supportsQueues ?? false && (broker != context.node.nodeId || brokers.count == 1)
+                byDestination[
+                    Destination(broker: broker, groupId: combinesGroups ? "" : pending.key.groupId), default: []
+                ].append(
+                    pending)
+            } else {
+                retry(pending, code: .coordinatorNotAvailable)
+            }
+        }
+        for (destination, calls) in byDestination.sorted(by: { $0.key < $1.key }) {
+            for start in stride(from: 0, to: calls.count, by: ShareStateSender.maxPartitionsPerRequest) {
+                send(
+                    Array(calls[start..<min(start + ShareStateSender.maxPartitionsPerRequest, calls.count)]),
+                    to: destination)
+            }
+        }
+    }
+
+    private func send(_ calls: [Pending], to destination: Destination) {
+        let request = Request(calls.map { ($0.key, $0.operation) })
+        context.peers.send(
+            destination.broker, request: request, lane: .shares, timeout: .seconds(10), here: client.coordinators.handle
+        ) {
+            [weak self] in
+            self?.handle($0.map(request.results) ?? [:], to: calls)
+        }
+    }
+
+    private func handle(_ results: [SharePartitionKey: Request.Response.Topic.Partition], to calls: [Pending]) {
+        for pending in calls {
+            let result = results[pending.key]
+            switch result?.errorCode ?? .coordinatorNotAvailable {
+            case .coordinatorNotAvailable, .coordinatorLoadInProgress, .notCoordinator:
+                retry(pending, code: result?.errorCode ?? .coordinatorNotAvailable)
+            case let code:
+                finish(
+                    pending,
+                    result: result.flatMap { code.isError ? nil : .success($0) } ?? .failure(ShareStateError(code)))
+            }
+        }
+    }
+
+    /// Tries again after a delay, or gives up at the deadline.
+    private func retry(_ pending: Pending, code: ErrorCode) {
+        let loop = context.loop
+        let delay = pending.backoff.next()
+        guard loop.now + delay < pending.deadline else {
+            return finish(pending, result: .failure(ShareStateError(code)))
+        }
+        _ = loop.schedule(at: loop.now + delay) { [weak self] in self?.begin(pending) }
+    }
+
+    private func finish(_ pending: Pending, result: Outcome) {
+        let key = pending.key
+        waitingCount -= 1
+        var queue = queues[key] ?? []
+        precondition(queue.first === pending, "the calls for a partition end in their order")
+        queue.removeFirst()
+        queues[key] = queue.isEmpty ? nil : queue
+        if let next = queue.first { begin(next) }
+        pending.completion(result)
+    }
+}
+
+extension Result where Failure == ShareStateError {
+    /// The error code; `.none` for a success.
+    package var code: ErrorCode { if case .failure(let error) = self { error.code } else { .none } }
+}
+
+extension ShareStateRequest {
+    /// Builds a request for distinct partitions. Only Martlet brokers with queue support accept several groups in one
+    /// request.
+    fileprivate init(_ operations: [(key: SharePartitionKey, question: Topic.Partition)]) {
+        self.init()
+        let sorted = operations.count == 1 ? operations : operations.sorted { $0.key < $1.key }
+        let hasOneGroup = sorted[0].key.groupId == sorted[sorted.count - 1].key.groupId
+        if hasOneGroup { groupId = sorted[0].key.groupId }
+        var topics: [Topic] = []
+        for index in 0..<sorted.count {
+            let key = sorted[index].key
+            if index == 0 || key.topicId != sorted[index - 1].key.topicId
+                || key.groupId != sorted[index - 1].key.groupId
+            {
+                var topic = Topic()
+                topic.groupId = hasOneGroup ? "" : key.groupId
+                topic.topicId = key.topicId
+                topics.append(topic)
+            }
+            topics[topics.count - 1].partitions.append(sorted[index].question)
+        }
+        self.topics = topics
+    }
+
+    /// The results of the partitions. For several groups, `response` has the topics in the order of the request.
+    fileprivate func results(in response: Response) -> [SharePartitionKey: Response.Topic.Partition] {
+        var found: [SharePartitionKey: Response.Topic.Partition] = [:]
+        for (index, topic) in response.results.enumerated() {
+            for result in topic.partitions {
+                found[
+                    SharePartitionKey(groupId: group(at: index), topicId: topic.topicId, partition: result.partition)] =
+                    result
+            }
+        }
+        return found
+    }
+}

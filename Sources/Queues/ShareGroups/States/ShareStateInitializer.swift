@@ -1,0 +1,157 @@
+// Initializes, resets and deletes a share group's partition states. The group coordinator decides, the share
+// coordinators store the change, and the group coordinator records the result.
+
+package import Basics
+import CoordinatorRuntime
+import Environment
+package import Groups
+package import KafkaProtocol
+
+/// Owner: a loop.
+package struct ShareStateInitializer {
+    let groups: GroupCoordinators
+    let states: ShareStateClient
+    let logger: Logger
+
+    /// Initializes states, and reports the result for each partition.
+    package func initialize(
+        _ initialization: ShareInitialization, completion: @escaping ([SharePartitionKey: ErrorCode]) -> Void
+    ) {
+        let starts = initialization.starts.flatMap { topicId, partitions in
+            partitions.map { partition, start in
+                (SharePartitionKey(groupId: initialization.groupId, topicId: topicId, partition: partition), start)
+            }
+        }.sorted { $0.0 < $1.0 }
+        guard !starts.isEmpty else { return completion([:]) }
+        var codes: [SharePartitionKey: ErrorCode] = [:]
+        for (key, start) in starts {
+            states.initialize(key, stateEpoch: initialization.epoch, startOffset: start) { code in
+                codes[key] = code
+                guard codes.count == starts.count else { return }
+                let refused = codes.filter { $0.value == .fencedStateEpoch }.keys.sorted()
+                self.findFormerEpoch(refused) { previous in
+                    self.finishInitialization(initialization, codes: codes, previous: previous) { code in
+                        // A state that the group failed to record is initialized again later, so report the failure.
+                        completion(code.isError ? codes.mapValues { $0.isError ? $0 : code } : codes)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Resets the start offsets of an empty group. Reports a group error, or a result for each partition.
+    package func alter(
+        _ starts: [Uuid: [Int32: Int64?]], of groupId: String,
+        completion: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
+    ) { alter(starts, of: groupId, isLastAttempt: false, completion: completion) }
+
+    private func alter(
+        _ starts: [Uuid: [Int32: Int64?]], of groupId: String, isLastAttempt: Bool,
+        completion: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
+    ) {
+        groups.submit(groupId) { core, token, moment in
+            core.alterShareOffsets(groupId, starts: starts, token: token, moment: moment)
+        } completion: { outcome in
+            switch outcome {
+            case .success(let change):
+                guard let initialization = change.initialization else { return completion(change.code, [:]) }
+                initialize(initialization) { results in
+                    guard !isLastAttempt, results.values.contains(.fencedStateEpoch) else {
+                        return completion(.none, results)
+                    }
+                    // A deleted group with this ID left states with higher epochs. The group's epoch has now been
+                    // raised above them.
+                    alter(starts, of: groupId, isLastAttempt: true, completion: completion)
+                }
+            case .failure(let error): completion(error.code, [:])
+            }
+        }
+    }
+
+    /// Finds the epoch of states that a former group with the same id has left behind; nil if there is none.
+    private func findFormerEpoch(_ keys: [SharePartitionKey], completion: @escaping (Int32?) -> Void) {
+        guard !keys.isEmpty else { return completion(nil) }
+        var epochs: [Int32?] = []
+        for key in keys {
+            states.summarize(key) { result in
+                epochs.append(try? result.get().stateEpoch)
+                if epochs.count == keys.count { completion(epochs.compactMap(\.self).max()) }
+            }
+        }
+    }
+
+    private func finishInitialization(
+        _ initialization: ShareInitialization, codes: [SharePartitionKey: ErrorCode], previous: Int32?,
+        completion: @escaping (ErrorCode) -> Void
+    ) {
+        let failed = codes.filter(\.value.isError)
+        if let first = failed.min(by: { $0.key < $1.key }) {
+            logger.warning(
+                "coordinator", message: "cannot begin the states of partitions in a share group; trying again",
+                fields: [("group", initialization.groupId), ("count", "\(failed.count)"), ("code", "\(first.value)")],
+                atMostEvery: .seconds(10))
+        }
+        let done = codes.keys.filter { codes[$0] == ErrorCode.none }.byTopic
+        groups.submit(initialization.groupId) { core, token, moment in
+            core.endShareInitialization(
+                initialization, done: done, conflictingEpoch: previous, token: token, moment: moment)
+        } completion: { outcome in
+            switch outcome {
+            case .success(let change): completion(change.code)
+            case .failure(let error): completion(error.code)
+            }
+        }
+    }
+
+    /// Deletes an empty group's states in `topics`. Reports a group error, or a result for each topic.
+    package func delete(
+        topics: Set<Uuid>, of groupId: String, completion: @escaping (ErrorCode, [Uuid: ErrorCode]) -> Void
+    ) {
+        groups.submit(groupId) { core, token, moment in
+            core.beginShareDeletion(groupId, topics: topics, token: token, moment: moment)
+        } completion: { outcome in
+            switch outcome {
+            case .success(.needsDeletionOfStates(let partitions)):
+                delete(partitions, of: groupId) { completion(.none, $0) }
+            case .success(.finished(let code)): completion(code, [:])
+            case .failure(let error): completion(error.code, [:])
+            }
+        }
+    }
+
+    /// Deletes the states of partitions at the share coordinator, and tells the group which topics have none now.
+    /// `completion` gets the result of each topic.
+    package func delete(
+        _ partitions: [Uuid: Set<Int32>], of groupId: String, completion: @escaping ([Uuid: ErrorCode]) -> Void
+    ) {
+        var codes = partitions.mapValues { _ in ErrorCode.none }
+        var remaining = partitions.values.reduce(0) { $0 + $1.count }
+        let finish = {
+            let all = Set(codes.keys)
+            let done = Set(codes.filter { !$0.value.isError }.keys)
+            groups.submit(groupId) { core, token, moment in
+                core.endShareDeletion(groupId, topics: all, done: done, token: token, moment: moment)
+            } completion: { _ in
+                completion(codes)
+            }
+        }
+        guard remaining > 0 else { return finish() }
+        for (topicId, numbers) in partitions.sorted(by: { $0.key < $1.key }) {
+            for number in numbers.sorted() {
+                states.delete(SharePartitionKey(groupId: groupId, topicId: topicId, partition: number)) { code in
+                    // The share coordinator deletes the states of deleted topics itself.
+                    if code.isError, code != .unknownTopicOrPartition { codes[topicId] = code }
+                    remaining -= 1
+                    if remaining == 0 { finish() }
+                }
+            }
+        }
+    }
+}
+
+extension Sequence<SharePartitionKey> {
+    /// The partition numbers by topic.
+    fileprivate var byTopic: [Uuid: Set<Int32>] {
+        reduce(into: [:]) { $0[$1.topicId, default: []].insert($1.partition) }
+    }
+}

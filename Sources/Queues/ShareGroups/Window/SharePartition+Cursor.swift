@@ -1,0 +1,80 @@
+// Record-by-record acquisition without a lock timeout, for AMQP (`QueueCursor`). Unlike share consumer
+// acknowledgements, these changes take effect immediately, and are stored with the next write.
+
+import Basics
+import CoordinatorKit
+
+extension SharePartition {
+    /// A holder ID that no share session uses.
+    private static let cursorHolder: Int32 = -1
+
+    /// The offset of the first ready record. It may be at the log end.
+    var firstReady: Int64 { runs.first(.deliverable)?.first ?? endOffset }
+
+    /// Returns nil if the record is not ready.
+    func deliveryCount(ofReady offset: Int64) -> Int16? {
+        guard offset < endOffset else { return 0 }
+        guard let run = runs.run(from: offset), run.first <= offset, run.status.isDeliverable else { return nil }
+        return run.status.deliveryCount
+    }
+
+    /// Returns false if the record is not ready.
+    mutating func acquireForCursor(_ offset: Int64) -> Bool {
+        guard let count = deliveryCount(ofReady: offset) else { return false }
+        var held = InFlightState()
+        held.state = .acquired
+        held.holder = SharePartition.cursorHolder
+        held.lockEnd = .distantFuture
+        held.deliveryCount = min(count, .max - 1) + 1
+        if offset >= endOffset {
+            extend(through: offset - 1)
+            extend(through: offset, status: held)
+        } else {
+            runs.change([offset...offset], range: { $0 }) { status, _ in
+                // Keep the dirty flag, so that the next write stores the earlier requeue.
+                held.expiry = status.expiry
+                held.storage = status.storage
+                status = held
+            }
+        }
+        return true
+    }
+
+    /// Requeues acquired records. Unless they `wereSent`, the delivery does not count.
+    mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
+        changeHeld(ranges) { status in
+            status.state = .available
+            status.holder = 0
+            status.lockEnd = .none
+            if !wereSent { status.deliveryCount -= 1 }
+        }
+    }
+
+    /// Completes acquired records. With a `cause`, they are dead-lettered if the group has a dead-letter topic.
+    mutating func finish(held ranges: [ClosedRange<Int64>], cause: DeadLetterCause?) {
+        let settings = settings
+        changeHeld(ranges) { status in
+            if let cause, settings.hasDeadLetters { return settings.discard(&status, cause: cause) }
+            status.archive()
+            status.state = .acknowledged
+        }
+    }
+
+    private mutating func changeHeld(_ ranges: [ClosedRange<Int64>], change: (inout InFlightState) -> Void) {
+        // The records may have been deleted meanwhile.
+        let existing = ranges.filter { $0.upperBound >= startOffset }.map {
+            max($0.lowerBound, startOffset)...$0.upperBound
+        }
+        runs.change(existing, range: { $0 }) { status, _ in
+            guard status.state == .acquired, status.holder == SharePartition.cursorHolder else { return }
+            change(&status)
+            status.storage = .changed
+        }
+    }
+
+    /// Archives all waiting records below `end`.
+    mutating func purge(below end: Int64) {
+        extend(through: end - 1)
+        runs.changeAll(.available) { $0.status.archive() }
+    }
+}

@@ -1,0 +1,95 @@
+// Discards waiting records that have expired or exceed a queue's length limit.
+//
+// Invariant: a record is delivered only after its expiry is known. Expiries are not stored; each leader reads them from
+// the log.
+
+import Basics
+package import CoordinatorKit
+package import Records
+
+extension SharePartition {
+    // MARK: Expiry
+
+    /// Makes the driver read the expiries of all unfinished records again.
+    package mutating func forgetExpiries() { expiriesEnd = startOffset }
+
+    /// The offset from which the driver must read expiries to make `count` records deliverable; nil if enough are
+    /// known.
+    package func nextExpiries(for count: Int) -> Int64? {
+        let next = max(expiriesEnd, logStartOffset)
+        if let run = runs.first(.unfinished, from: next) { return max(next, run.first) }
+        let knownCount = counts.fresh + counts.available + Int(max(0, next - endOffset))
+        return capacity > 0 && knownCount < count ? max(next, endOffset) : nil
+    }
+
+    /// No record from `expiriesEnd` up to `end` expires.
+    package mutating func skipExpiries(upTo end: Int64) { expiriesEnd = max(expiriesEnd, end) }
+
+    /// Adds the expiries of the records in `range`, and archives offsets without a record. Expiring records enter the
+    /// window, which tracks their deadlines.
+    package mutating func addExpiries(_ records: [RecordTraits], in range: ClosedRange<Int64>, moment: Moment) {
+        var last = range.upperBound
+        if let expiring = records.last(where: { $0.expiry != nil })?.offset {
+            let reach = endOffset + Int64(min(space.limit, Int(max(0, expiring - endOffset + 1)))) - 1
+            extend(through: reach)
+            if reach < expiring { last = reach }
+        }
+        // An offset without a record has no expiry here.
+        var parts: [(range: ClosedRange<Int64>, expiry: Instant?)] = []
+        var next = range.lowerBound
+        for record in records where record.offset >= next && record.offset <= last {
+            if record.offset > next { parts.append((next...record.offset - 1, nil)) }
+            let expiry = record.expiry.map(moment.instant) ?? .distantFuture
+            if let previous = parts.last, previous.expiry == expiry {
+                parts[parts.count - 1].range = previous.range.lowerBound...record.offset
+            } else {
+                parts.append((record.offset...record.offset, expiry))
+            }
+            next = record.offset + 1
+        }
+        runs.change(parts, range: \.range) { status, part in
+            if let expiry = part.expiry, status.state == .available || status.state == .acquired {
+                status.expiry = expiry
+            }
+        }
+        for part in parts where part.expiry == nil { archiveMissing(part.range) }
+        expiriesEnd = max(expiriesEnd, last + 1)
+    }
+
+    // MARK: Length
+
+    /// A virtual offset whose distance to the log end is the number of waiting records, including those in retry
+    /// backoff.
+    package var backlogStart: Int64 { startOffset + Int64(counts.complete + counts.acquired + counts.archiving) }
+
+    /// Discards the oldest waiting records until `backlogStart` reaches `offset`, which must not exceed the log end.
+    package mutating func dropOldest(until offset: Int64) {
+        var left = offset - backlogStart
+        var next = startOffset
+        guard left > 0 else { return }
+        var ranges: [ClosedRange<Int64>] = []
+        while left > 0 {
+            let run = runs.first(.available, from: next)
+            let first = run?.first ?? endOffset
+            let count = min(left, run.map { Int64($0.count) } ?? left)
+            left -= count
+            next = first + count
+            ranges.append(first...next - 1)
+        }
+        extend(through: next - 1)
+        let settings = settings
+        runs.change(ranges, range: { $0 }) { status, _ in settings.discard(&status, cause: .overflow) }
+        needsWrite = true
+    }
+}
+
+extension Moment {
+    /// An expiry more than a century away is treated as never.
+    private static let horizon: Int64 = 100 * 365 * 86_400_000
+
+    /// Converts a wall-clock expiry to the monotonic clock.
+    fileprivate func instant(_ time: Timestamp) -> Instant {
+        let distance = max(0, time.milliseconds - max(0, expiryClock.milliseconds))
+        return distance > Moment.horizon ? .distantFuture : now + .milliseconds(distance)
+    }
+}

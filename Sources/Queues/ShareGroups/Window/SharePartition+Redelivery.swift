@@ -1,0 +1,113 @@
+// Handles unacknowledged records: lock timeouts, retry backoff, expiry and dead-lettering.
+
+package import Basics
+package import CoordinatorKit
+
+extension SharePartition {
+    package struct DiscardedRange: Hashable, Sendable {
+        package var range: ClosedRange<Int64>
+        package var cause: DeadLetterCause
+        package var deliveryCount: Int16
+    }
+
+    /// The consequences of a state change, for the driver.
+    package struct Effects: Hashable, Sendable {
+        /// Records that were taken from their members.
+        package var revokedCount = 0
+        /// Whether records have become available.
+        package var isDeliverable = false
+        /// Records that are now stored as discarded, without a dead letter.
+        package var discarded: [DiscardedRange] = []
+
+        package init(isDeliverable: Bool = false) { self.isDeliverable = isDeliverable }
+    }
+
+    /// Processes lock timeouts, elapsed retry delays and expired records.
+    package mutating func expire(_ moment: Moment) -> Effects {
+        var effects = Effects()
+        guard runs.deadline <= moment.now else { return effects }
+        let settings = settings
+        let wasFull = capacity == 0
+        var hasChanged = false
+        runs.changeAll(dueAt: moment.now) { run in
+            if run.status.isHeld { settings.requeue(&run, moment: moment, effects: &effects) }
+            if run.status.state == .available, run.status.expiry <= moment.now {
+                settings.discard(&run.status, cause: .expired)
+            }
+            if run.status.isDelayed, run.status.notBefore <= moment.now { run.status.notBefore = .none }
+            effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
+            hasChanged = hasChanged || run.status.storage == .changed
+        }
+        needsWrite = needsWrite || hasChanged
+        if wasFull, capacity > 0 { effects.isDeliverable = true }
+        return effects
+    }
+
+    /// Releases all records of `holder`, a member on one connection.
+    package mutating func release(_ holder: Int32, moment: Moment) -> Effects {
+        var effects = Effects()
+        let settings = settings
+        runs.changeAll(.acquired) { run in
+            guard run.status.holder == holder else { return }
+            // End the lock of a record with a pending acknowledgement, in case that write fails.
+            if run.status.isHeld {
+                settings.requeue(&run, moment: moment, effects: &effects)
+            } else {
+                run.status.lockEnd = moment.now
+            }
+        }
+        needsWrite = needsWrite || effects.revokedCount > 0
+        return effects
+    }
+
+    /// When `expire` must be called next, if at all.
+    package var nextDeadline: Instant? { runs.deadline == .distantFuture ? nil : runs.deadline }
+
+    // MARK: Dead letters
+
+    /// The next records that need dead letters, at most `max`; nil if there are none.
+    package func nextDeadLetters(max count: Int) -> (
+        range: ClosedRange<Int64>, deliveryCount: Int16, cause: DeadLetterCause
+    )? {
+        // The state is stored first, so that a new leader writes the letter if this one cannot.
+        guard let run = runs.first(.needsDeadLetter) else { return nil }
+        let last = run.first + min(Int64(count), Int64(run.count)) - 1
+        return (run.first...last, run.status.deliveryCount, run.status.cause ?? .rejected)
+    }
+
+    /// Archives `range` after its dead letters are written, or the group's dead-letter topic is unset.
+    package mutating func finishDeadLetters(_ range: ClosedRange<Int64>, moment: Moment) -> Effects {
+        let wasFull = capacity == 0
+        runs.change([range], range: { $0 }) { status, _ in
+            guard status.state == .archiving else { return }
+            status.archive()
+        }
+        needsWrite = true
+        return Effects(isDeliverable: settings.needsTraits || (wasFull && capacity > 0))
+    }
+}
+
+extension ShareSettings {
+    /// Takes records from their holder, as if it had released them.
+    fileprivate func requeue(_ run: inout ShareRun, moment: Moment, effects: inout SharePartition.Effects) {
+        run.status.acknowledgeType = .release
+        delay(&run.status, seed: run.first, moment: moment)
+        run.status = outcome(of: run.status)
+        run.status.storage = .changed
+        effects.revokedCount += run.count
+        effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
+    }
+
+    /// Archives or dead-letters an unacquired record.
+    func discard(_ status: inout InFlightState, cause: DeadLetterCause) {
+        status.archive()
+        status.cause = cause
+        if hasDeadLetters { status.state = .archiving }
+    }
+
+    /// Sets when the record may be delivered again.
+    func delay(_ status: inout InFlightState, seed: Int64, moment: Moment) {
+        let delay = retry.delay(afterDelivery: status.deliveryCount, seed: seed)
+        status.notBefore = delay > .zero ? moment.now + delay : .none
+    }
+}

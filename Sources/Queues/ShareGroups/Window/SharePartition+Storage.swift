@@ -1,0 +1,147 @@
+// Builds the writes of a share partition's state, and applies their results. One write is in flight at a time, and the
+// changes made meanwhile share the next one.
+
+import Basics
+package import CoordinatorKit
+
+/// A change of the stored state.
+package struct ShareWrite: Hashable, Sendable {
+    package var startOffset: Int64
+    /// The number of complete records from `startOffset` on.
+    package var completeCount: Int32
+    /// The changed records from `startOffset` on.
+    package var batches: [ShareStateBatch]
+
+    package init(startOffset: Int64, completeCount: Int32, batches: [ShareStateBatch]) {
+        self.startOffset = startOffset
+        self.completeCount = completeCount
+        self.batches = batches
+    }
+}
+
+extension SharePartition {
+    /// Returns the next write, if one is needed and none is in flight. `finishWrite` must follow.
+    package mutating func beginWrite(_ moment: Moment) -> ShareWrite? {
+        guard needsWrite, !isWriting else { return nil }
+        needsWrite = false
+        writeSettings = settings
+        var write = ShareWrite(startOffset: startOffset, completeCount: 0, batches: [])
+        var completeCount = counts.complete
+        let settings = settings
+        while let run = runs.run(from: write.startOffset), settings.outcome(of: run.status).state.isFinal {
+            write.startOffset = run.last + 1
+            completeCount -= run.count
+        }
+        runs.changeAll(.changed) { run in
+            let outcome = settings.outcome(of: run.status)
+            if outcome.state.isFinal, !run.status.state.isFinal { completeCount += run.count }
+            if run.first >= write.startOffset { write.add(run, outcome: outcome, moment: moment) }
+            run.status.storage = .inWrite
+        }
+        precondition((startOffset...endOffset).contains(write.startOffset), "a write moves the start within the window")
+        write.completeCount = Int32(clamping: completeCount)
+        return write
+    }
+
+    /// Makes the driver write, even if nothing has changed: a stored write proves that no other leader has read the
+    /// state.
+    package mutating func requestWrite() { needsWrite = true }
+
+    /// Completes the write in flight. After a failure, acknowledged records stay with their members, and other changes
+    /// go into the next write.
+    package mutating func finishWrite(isStored: Bool, moment: Moment) -> Effects {
+        var effects = Effects()
+        var hasMore = needsWrite || (!isStored && !hasStoredStart)
+        let wasFull = capacity == 0
+        let settings = writeSettings ?? settings
+        writeSettings = nil
+        runs.changeAll(.inWrite) { run in
+            if isStored {
+                run.status = settings.outcome(of: run.status)
+                run.status.storage = .stored
+                if run.status.state == .archived, let cause = run.status.cause {
+                    effects.discarded.append(
+                        DiscardedRange(
+                            range: run.first...run.last, cause: cause, deliveryCount: run.status.deliveryCount))
+                }
+                if run.status.state.isFinal { run.status.finish() }
+                effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
+            } else if run.status.state == .acquired {
+                if run.status.acknowledgeType == .accept { run.status.wasAccepted = true }
+                run.status.acknowledgeType = nil
+                run.status.notBefore = .none
+                run.status.storage = .stored
+            } else {
+                run.status.storage = .changed
+                hasMore = true
+            }
+        }
+        needsWrite = hasMore
+        if isStored, !hasStoredStart {
+            hasStoredStart = true
+            effects.isDeliverable = true
+        }
+        // A completed record frees in-flight capacity, and unblocks the next record with its key.
+        if isStored, settings.needsTraits || (wasFull && capacity > 0) { effects.isDeliverable = true }
+        if isStored { removeFinished() }
+        // Locks and delays may have ended while the write was in flight.
+        let due = expire(moment)
+        (effects.revokedCount, effects.isDeliverable) = (due.revokedCount, effects.isDeliverable || due.isDeliverable)
+        return effects
+    }
+}
+
+extension ShareSettings {
+    /// Returns a record's state after its acknowledgement is stored.
+    func outcome(of status: InFlightState) -> InFlightState {
+        guard status.state == .acquired, let type = status.acknowledgeType else { return status }
+        var outcome = InFlightState()
+        outcome.storage = status.storage
+        outcome.deliveryCount = status.deliveryCount
+        switch type {
+        case .accept: outcome.state = .acknowledged
+        case .gap: outcome.state = .archived
+        case .reject:
+            outcome.state = hasDeadLetters ? .archiving : .archived
+            outcome.cause = .rejected
+        case .release, .renew:
+            outcome.excusedCount = min(status.excusedCount, .max - 1) + (status.wasAccepted ? 1 : 0)
+            if !status.wasAccepted, status.failureCount >= deliveryCountLimit {
+                outcome.state = hasDeadLetters ? .archiving : .archived
+                outcome.cause = .tooManyDeliveries
+                return outcome
+            }
+            outcome.notBefore = status.notBefore
+            outcome.expiry = status.expiry
+            outcome.holder = status.holder
+            if isPoisonSuspect(after: outcome.failureCount) { outcome.deliveryGroupSize = status.deliveryGroupSize }
+        }
+        return outcome
+    }
+}
+
+extension ShareWrite {
+    fileprivate mutating func add(_ run: ShareRun, outcome: InFlightState, moment: Moment) {
+        var notBefore: Timestamp?
+        if outcome.isDelayed, outcome.notBefore > moment.now {
+            notBefore = Timestamp(
+                milliseconds: moment.wallClock.milliseconds + (outcome.notBefore - moment.now).wholeMilliseconds)
+        }
+        var batch = ShareStateBatch(
+            first: run.first, last: run.last, state: outcome.state, deliveryCount: outcome.deliveryCount,
+            notBefore: notBefore)
+        // The acquired state is never stored: a later leader sees the state from before this delivery.
+        if outcome.state == .acquired {
+            batch.state = .available
+            batch.deliveryCount = outcome.deliveryCount - 1
+        }
+        if outcome.state == .archiving, outcome.cause == .expired || outcome.cause == .overflow {
+            batch.cause = outcome.cause
+        }
+        if let last = batches.last, last.last + 1 == batch.first, last.hasSameState(batch) {
+            batches[batches.count - 1].last = batch.last
+        } else {
+            batches.append(batch)
+        }
+    }
+}

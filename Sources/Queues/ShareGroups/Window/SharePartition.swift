@@ -1,0 +1,179 @@
+// The state machine of a share partition (KIP-932). It tracks a window of in-flight records, from the first incomplete
+// record to the last delivered one:
+//
+//     available → acquired       fetched by a member
+//     acquired  → available      released, lock timed out, or member disconnected
+//     acquired  → acknowledged   accepted
+//     acquired  → archived       rejected, or delivery limit reached
+//     available → archived       expired, or dropped from a full queue
+//
+// With a dead-letter topic, records pass through `archiving` before `archived`.
+//
+// This is a value without I/O or locks. Its driver, `SharePartitionLeader`, reads the log, stores the writes and runs
+// the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back if the write
+// fails. A lock timeout takes effect immediately.
+
+package import Basics
+package import CoordinatorKit
+
+package struct SharePartition: Sendable {
+    package var settings: ShareSettings
+    /// Increases when the group's offsets are reset.
+    package let stateEpoch: Int32
+    /// All records below this offset are stored as complete. `runs` covers exactly `startOffset..<endOffset`.
+    package private(set) var startOffset: Int64 {
+        didSet {
+            precondition(
+                oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
+        }
+    }
+    /// No record from this offset on has been delivered.
+    package private(set) var endOffset: Int64
+    /// The log has no records below this offset.
+    var logStartOffset: Int64 = 0
+    var runs = ShareRuns()
+    /// Whether the driver must begin another write.
+    package internal(set) var needsWrite = false
+    /// Delivery waits for this, because a later leader could otherwise choose a higher start offset and skip incomplete
+    /// records.
+    package internal(set) var hasStoredStart = false
+    package var isWriting: Bool { writeSettings != nil }
+    /// The settings when the in-flight write began. They determine what it stores, even if they have changed since.
+    var writeSettings: ShareSettings?
+    /// Keys and priorities of the records, if the group orders by them.
+    var traits = ShareTraits()
+    /// Expiries are known below this offset. Later records are not deliverable yet.
+    package internal(set) var expiriesEnd = Int64.max
+
+    /// Creates the state of a group that has not consumed the partition yet.
+    package init(startOffset: Int64, stateEpoch: Int32, settings: ShareSettings) {
+        self.settings = settings
+        self.stateEpoch = stateEpoch
+        self.startOffset = startOffset
+        endOffset = startOffset
+        traits.end = startOffset
+        needsWrite = true
+    }
+
+    /// Restores a stored state. Records that were acquired are available again.
+    package init(_ stored: ShareState, startOffset: Int64, settings: ShareSettings, moment: Moment) {
+        self.init(startOffset: startOffset, stateEpoch: stored.stateEpoch, settings: settings)
+        needsWrite = false
+        hasStoredStart = true
+        for batch in stored.batches where batch.last >= endOffset {
+            let first = max(batch.first, endOffset)
+            if first > endOffset { extend(through: first - 1) }
+            var status = InFlightState()
+            // Martlet never stores the acquired state, but tolerates it.
+            status.state = batch.state == .acquired ? .available : batch.state
+            status.deliveryCount = batch.deliveryCount
+            if batch.state.isFinal { status.finish() }
+            if batch.state == .available, settings.isPoisonSuspect(after: batch.deliveryCount) {
+                status.deliveryGroupSize = Int32(clamping: batch.last - batch.first + 1)
+            }
+            if batch.state == .archiving {
+                status.cause =
+                    batch.cause ?? (batch.deliveryCount >= settings.deliveryCountLimit ? .tooManyDeliveries : .rejected)
+            }
+            if let notBefore = batch.notBefore, notBefore > moment.wallClock {
+                status.notBefore = moment.now + .milliseconds(notBefore.milliseconds - moment.wallClock.milliseconds)
+            }
+            extend(through: batch.last, status: status)
+        }
+        removeFinished()
+    }
+
+    /// Adds the records up to `last` to the window.
+    mutating func extend(through last: Int64, status: InFlightState = InFlightState()) {
+        guard last >= endOffset else { return }
+        precondition(runs.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
+        runs.append(ShareRun(first: endOffset, last: last, status: status))
+        endOffset = last + 1
+    }
+
+    /// Advances the start offset past the records that are stored as complete.
+    mutating func removeFinished() {
+        guard let start = runs.removeFirst(while: { $0.state.isFinal && $0.storage == .stored }) else { return }
+        startOffset = start
+        traits.remove(below: start)
+    }
+
+    /// Returns false if the group has been recreated or reset since this state was loaded.
+    package func matches(_ stored: ShareState) -> Bool {
+        stored.stateEpoch == stateEpoch && (stored.startOffset != nil || !hasStoredStart)
+    }
+
+    // MARK: Limits
+
+    /// How many new records may be delivered: a soft limit that the last batch may exceed, and a hard limit.
+    var space: (room: Int, limit: Int) {
+        let unfinished = counts.unfinished
+        // Records in retry backoff may be exempt from the in-flight limit.
+        let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
+        let limit = max(0, settings.maxUnfinished - unfinished)
+        return (min(limit, max(0, settings.maxInFlight - occupied)), limit)
+    }
+
+    package var capacity: Int { space.room }
+
+    /// The time until the next retry, if records in backoff fill the whole window.
+    package func delayUntilCapacity(at now: Instant) -> Duration? {
+        guard counts.delayed == counts.unfinished, capacity == 0, let next = nextDeadline else { return nil }
+        return next - now
+    }
+
+    // MARK: Retention
+
+    /// Handles a new log start offset. Records below it that are not done are archived.
+    package mutating func updateLogStart(_ offset: Int64) {
+        guard offset > logStartOffset else { return }
+        logStartOffset = offset
+        guard offset > startOffset else { return }
+        needsWrite = true
+        let last = min(offset, endOffset) - 1
+        if startOffset <= last {
+            runs.change([startOffset...last], range: { $0 }) { status, _ in
+                // A pending dead letter is still written, even if the record is deleted.
+                if !status.state.isFinal, status.state != .archiving { status.archive() }
+            }
+        }
+        var gone = InFlightState()
+        gone.archive()
+        extend(through: offset - 1, status: gone)
+        traits.end = max(traits.end, offset)
+    }
+
+    // MARK: Diagnostics
+
+    package var counts: ShareCounts { runs.counts }
+
+    /// The first incomplete record.
+    package struct Oldest: Hashable, Sendable {
+        package var offset: Int64
+        package var state: ShareRecordState
+        package var deliveryCount: Int16
+        /// Nil unless the record is acquired.
+        package var holder: Int32?
+        /// Time until its lock or its delay ends.
+        package var remaining: Duration
+    }
+
+    package func oldest(at now: Instant) -> Oldest? {
+        guard let run = runs.first(.unfinished) else { return nil }
+        let end = run.status.state == .acquired ? run.status.lockEnd : run.status.notBefore
+        return Oldest(
+            offset: run.first, state: run.status.state, deliveryCount: run.status.deliveryCount,
+            holder: run.status.state == .acquired ? run.status.holder : nil, remaining: end > now ? end - now : .zero)
+    }
+
+    /// The number of unacknowledged records of these holders.
+    package func acquiredCount(by holders: [Int32]) -> Int {
+        runs.all(.acquired).reduce(0) { $1.status.isHeld && holders.contains($1.status.holder) ? $0 + $1.count : $0 }
+    }
+
+    /// The state of the record at `offset`, as members see it; nil outside of the window.
+    package func state(of offset: Int64) -> (state: ShareRecordState, deliveryCount: Int16)? {
+        guard let run = runs.run(from: offset), run.first <= offset else { return nil }
+        return (run.status.state, run.status.deliveryCount)
+    }
+}

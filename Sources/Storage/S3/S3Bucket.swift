@@ -1,0 +1,262 @@
+// A bucket of a store that speaks S3. Each request blocks a thread of its own pool, which starts with the first one; no
+// other thread waits. These threads have a low priority, so that clients come first.
+//
+// An object is one PUT with Content-MD5, so nothing is left of one that fails. No optional checksum is sent: some
+// stores refuse them.
+
+import Basics
+import Bytes
+package import Configuration
+package import Environment
+import HttpClientIO
+import Reactor
+import Synchronization
+
+/// Where the bucket is, by the configuration and the environment.
+struct S3Settings: Sendable {
+    private let variables: [String: String]
+    let region: String
+    /// Nil for Amazon's own store.
+    let ownEndpoint: String?
+    let scheme: String
+    let host: String
+    /// The path of the bucket, without a slash at its end.
+    let path: String
+    let keyPrefix: String
+    let trustedFile: String?
+
+    init(_ node: NodeConfiguration, all: [(name: String, value: String)]) {
+        let variables = Dictionary(
+            all.map { ($0.name, String($0.value.drop(while: \.isWhitespace).prefix { !$0.isNewline })) }
+        ) {
+            $1
+        }
+        .filter { ($0.key.hasPrefix("AWS_") || $0.key == "HOME") && !$0.value.isEmpty }
+        func setting(_ key: String) -> String? { node[key].flatMap { $0.isEmpty ? nil : $0 } }
+        self.variables = variables
+        region =
+            setting("rsm.config.storage.s3.region") ?? variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"]
+            ?? "us-east-1"
+        let given =
+            setting(NodeConfiguration.bucketEndpointKey) ?? variables["AWS_ENDPOINT_URL_S3"]
+            ?? variables["AWS_ENDPOINT_URL"]
+        let parts = (given ?? "https://s3.\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")").split(
+            separator: "/"
+        )
+        .map(String.init)
+        let server = parts.dropFirst().first ?? ""
+        let name = setting(NodeConfiguration.bucketKey) ?? ""
+        let isOwn = !server.contains(".amazonaws.com")
+        // No certificate is valid for a name with more points.
+        let isInPath =
+            setting("rsm.config.storage.s3.path.style.access.enabled").map(isTrue) ?? (isOwn || name.contains("."))
+        ownEndpoint = isOwn ? given : nil
+        scheme = parts.first?.lowercased() ?? ""
+        host = isInPath ? server : name + "." + server
+        path = (parts.dropFirst(2) + (isInPath ? [name] : [])).map { "/" + $0 }.joined()
+        keyPrefix = setting("rsm.config.key.prefix") ?? ""
+        trustedFile = setting("martlet.remote.ca.file") ?? variables["AWS_CA_BUNDLE"]
+    }
+
+    /// A variable of the environment; nil if it is empty.
+    subscript(name: String) -> String? { variables[name] }
+}
+
+package final class S3Bucket: Bucket {
+    /// For reads, lists, and some writes beside them.
+    private static let maxThreads = 40
+    private static let maxEmptyPages = 1000
+    private static let maxSkew: Int64 = 60_000
+
+    private let settings: S3Settings
+    private let credentials: Credentials
+    private let clock: any Clock
+    private let logger: Logger
+    private let pool = ThreadPool()
+    private let load = Mutex((threads: 0, requests: 0))
+    /// Milliseconds that the clock of the store is ahead.
+    private let skew = Atomic<Int64>(0)
+
+    package init(
+        _ node: NodeConfiguration, variables: [(name: String, value: String)], clock: any Clock, logger: Logger
+    ) {
+        settings = S3Settings(node, all: variables)
+        self.clock = clock
+        self.logger = logger
+        credentials = Credentials(node, settings: settings, clock: clock, logger: logger)
+    }
+
+    package func send(
+        _ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void
+    ) {
+        let needsThread = load.withLock { load in
+            load.requests += 1
+            guard load.threads < min(load.requests, S3Bucket.maxThreads) else { return false }
+            load.threads += 1
+            return true
+        }
+        if needsThread { pool.start(count: 1, stackSize: 512 << 10) }
+        pool.run { [self] in
+            Thread.lowerPriority()
+            let result = Result { () throws(BucketError) in try perform(request) }
+            load.withLock { $0.requests -= 1 }
+            completion(result)
+        }
+    }
+
+    package func yieldProcessor() { Thread.yieldProcessor() }
+
+    private func perform(_ request: BucketRequest) throws(BucketError) -> BucketResponse {
+        var result = BucketResponse()
+        switch request {
+        case .put(let name, let body, let condition):
+            var rest = body
+            var headers = [("content-md5", try Digest.md5 { exchange(&rest, with: .empty) })]
+            if let condition { headers.append(condition.header) }
+            _ = try fetch("PUT", name: name, headers: headers, payload: try Digest.sha256(body)) { $0.setBody(body) }
+        case .upload(let name, let upload): try self.upload(name, upload: upload)
+        case .get(let name):
+            let response = try fetch("GET", name: name) { $0.maxBody = BucketResponse.maxBody }
+            result.body = ByteSlice(response.body)
+            result.tag = response.headers["etag"] ?? ""
+        case .download(let name, let range, let file): try download(name, range: range, to: file)
+        case .list(let prefix, let after, let byDirectories):
+            var query = [("list-type", "2"), ("prefix", settings.keyPrefix + prefix)]
+            if !after.isEmpty { query.append(("start-after", settings.keyPrefix + after)) }
+            if byDirectories { query.append(("delimiter", "/")) }
+            return try list(query)
+        case .delete(let name):
+            do throws(BucketError) { _ = try fetch("DELETE", name: name) { _ in } } catch  where error.kind == .notFound
+            {}
+        }
+        return result
+    }
+
+    /// Passes over empty pages, which a bucket with versions has where objects were deleted.
+    private func list(_ query: [(name: String, value: String)]) throws(BucketError) -> BucketResponse {
+        var continuation: [(name: String, value: String)] = []
+        for _ in 0..<S3Bucket.maxEmptyPages {
+            let body = try fetch("GET", name: nil, query: query + continuation) { $0.maxBody = 8 << 20 }.body
+            let page = try BucketResponse(list: body, without: settings.keyPrefix)
+            guard page.hasMore, page.listed.isEmpty else { return page }
+            guard let token = XmlText(body[...])["NextContinuationToken"] else { break }
+            continuation = [("continuation-token", token)]
+        }
+        throw BucketError(.serverFailure, detail: "the pages of a list are empty, and do not end")
+    }
+
+    private func upload(_ name: String, upload: BucketRequest.Upload) throws(BucketError) {
+        let file = upload.file
+        let range = upload.range
+        var position = range.lowerBound
+        let digest = try Digest.md5 { () throws(BucketError) in
+            do throws(FileError) {
+                let part = try file.read(at: position, count: min(128 << 10, range.upperBound - position))
+                position += part.count
+                return part
+            } catch {
+                throw BucketError(.localFailure, detail: "\(error)")
+            }
+        }
+        guard position == range.upperBound, upload.isUnchanged() else {
+            throw BucketError(.localFailure, detail: "the log was truncated")
+        }
+        _ = try fetch("PUT", name: name, headers: [("content-md5", digest)]) {
+            $0.source = (range.count, { (try? file.read(at: range.lowerBound + $0, count: $1)) ?? .empty })
+            $0.bytesPerSecond = upload.bytesPerSecond < .max ? upload.bytesPerSecond : nil
+        }
+    }
+
+    private func download(_ name: String, range: Range<Int>, to file: any File) throws(BucketError) {
+        var count = 0
+        var failure: FileError?
+        func write(_ bytes: ByteSlice) -> Bool {
+            guard count + bytes.count <= range.count else { return false }
+            do throws(FileError) { try file.write(bytes, at: count) } catch { failure = error }
+            count += bytes.count
+            yieldProcessor()
+            return failure == nil
+        }
+        let result = Result { () throws(BucketError) in
+            try fetch("GET", name: name, headers: [("range", "bytes=\(range.lowerBound)-\(range.upperBound - 1)")]) {
+                count = 0
+                $0.sink = write
+                $0.maxBody = max(1 << 20, range.lowerBound == 0 ? range.count : 0)
+            }
+        }
+        // Some stores send a whole object without the status for a range.
+        if case .success(let response) = result, response.status == 200, range.lowerBound == 0 {
+            _ = write(ByteSlice(response.body))
+        }
+        if let failure { throw BucketError(.localFailure, detail: "\(failure)") }
+        _ = try result.get()
+        guard count == range.count else {
+            throw BucketError(.other, detail: "the response has \(count) bytes of \(name), not \(range.count)")
+        }
+    }
+
+    /// Sends a signed request, and once more if the clock of the store has turned out to differ. Without a name it is
+    /// for the bucket.
+    private func fetch(
+        _ method: String, name: String?, headers: [(name: String, value: String)] = [],
+        query pairs: [(name: String, value: String)] = [],
+        payload: String = Signature.unsignedPayload, isRepeated: Bool = false, equip: (inout WebTransfer) -> Void
+    ) throws(BucketError) -> WebTransfer.Response {
+        let object =
+            name.map { "/" + Signature.escaped(settings.keyPrefix + $0, keeping: "/") }
+            ?? (settings.path.isEmpty ? "/" : "")
+        let path = settings.path + object
+        let query = Signature.query(pairs)
+        let skew = skew.load(ordering: .relaxed)
+        var transfer = WebTransfer(
+            method, address: "\(settings.scheme)//\(settings.host)\(path)\(query.isEmpty ? "" : "?")\(query)")
+        let signature = Signature(
+            try credentials.key(), region: settings.region,
+            at: Timestamp(milliseconds: clock.wallClock.milliseconds + skew))
+        transfer.headers = try signature.sign(
+            method, path: path, query: query, headers: headers + [("host", settings.host)], payload: payload)
+        transfer.trustedFile = settings.trustedFile
+        equip(&transfer)
+        // For a small body the question costs more than a refusal.
+        transfer.headers.append(("expect", transfer.source?.size ?? 0 > 1 << 20 ? "100-continue" : ""))
+        let response: WebTransfer.Response
+        do throws(WebTransfer.Failure) { response = try transfer.perform() } catch { throw BucketError(error) }
+        guard !(200..<300).contains(response.status) else { return response }
+        if [400, 403].contains(response.status), !isRepeated, learnSkew(from: response, used: skew) {
+            return try fetch(
+                method, name: name, headers: headers, query: pairs, payload: payload, isRepeated: true, equip: equip)
+        }
+        let error = BucketError(status: response.status, body: response.body)
+        if [.badCredentials, .expiredCredentials, .denied].contains(error.kind) { credentials.invalidate() }
+        throw error
+    }
+
+    /// Returns whether the time of the response is far from the one that the request was signed with.
+    private func learnSkew(from response: WebTransfer.Response, used: Int64) -> Bool {
+        guard let time = response.headers["date"].flatMap({ Timestamp(httpDate: $0) }),
+            case let found = time.milliseconds - clock.wallClock.milliseconds, abs(found - used) > S3Bucket.maxSkew
+        else { return false }
+        skew.store(found, ordering: .relaxed)
+        logger.warning(
+            "bucket",
+            message:
+                "the clocks of the store and of this machine differ: requests have the time of the store now; set both by NTP",
+            fields: [("seconds", "\(found / 1000)")], atMostEvery: .seconds(60))
+        return true
+    }
+}
+
+extension BucketRequest.Condition {
+    fileprivate var header: (String, String) {
+        if case .unchanged(let tag) = self { ("if-match", tag) } else { ("if-none-match", "*") }
+    }
+}
+
+extension BucketError {
+    init(_ failure: WebTransfer.Failure) {
+        switch failure {
+        case .untrusted(let reason): self.init(.untrusted, detail: reason)
+        case .unreachable(let reason): self.init(.unreachable, detail: reason)
+        }
+    }
+}

@@ -1,0 +1,89 @@
+// The setup of a channel: first the TCP connection, then ApiVersions.
+//
+// The channel sends ApiVersions in version 4. A peer without that version responds with error 35 in the format of
+// version 0 and names the versions that it supports (KIP-511). Then the channel repeats the request in the highest of
+// those, or in version 0.
+
+import Basics
+import Bytes
+import Environment
+import KafkaProtocol
+
+extension Channel {
+    /// The first version that the channel tries. Version 5 and later contain the id of the node, which is not always
+    /// known.
+    static let firstApiVersionsVersion: Int16 = 4
+
+    /// Starts to connect. Must be called once.
+    package func open() {
+        loop.assertInside()
+        precondition(state == .connecting && transport == nil, "a channel is opened once")
+        let deadline = loop.now + settings.setupTimeout
+        setupTimer = loop.schedule(at: deadline) { [weak self] in
+            guard let self else { return }
+            self.setupTimer = nil
+            let isConnected = self.transport != nil
+            self.close(
+                isConnected
+                    ? .timedOut(self.address, .apiVersions)
+                    : .unreachable(self.address, NetworkError(.timedOut, operation: "connect")))
+        }
+        network.connect(address, on: loop) { [weak self] result in
+            guard let self else {
+                if case .success(let transport) = result { transport.close() }
+                return
+            }
+            self.connected(result, deadline: deadline)
+        }
+    }
+
+    private func connected(_ result: Result<any Transport, NetworkError>, deadline: Instant) {
+        switch result {
+        case .failure(let error): end(.unreachable(address, error))
+        case .success(let transport):
+            guard state == .connecting else { return transport.close() }
+            self.transport = transport
+            state = .negotiating
+            transport.start(self)
+            requestVersions(in: Channel.firstApiVersionsVersion, deadline: deadline)
+        }
+    }
+
+    private func requestVersions(in version: Int16, deadline: Instant) {
+        guard state == .negotiating else { return }
+        let request = ApiVersionsRequest {
+            $0.clientSoftwareName = settings.softwareName
+            $0.clientSoftwareVersion = settings.softwareVersion
+        }
+        let id = inFlight.makeCorrelationId()
+        inFlight.add(.apiVersions, version: version, correlationId: id, deadline: deadline) {
+            [weak self] frame, version in
+            guard let self, case .success(let frame) = frame else { return }
+            self.handleVersions(frame, version: version, deadline: deadline)
+        }
+        transport?.send(request.frame(version: version, correlationId: id, clientId: settings.clientId))
+    }
+
+    private func handleVersions(_ frame: ByteSlice, version: Int16, deadline: Instant) {
+        do throws(DecodeError) {
+            var reader = ByteReader(frame.dropFirst(4))
+            let code = ErrorCode(rawValue: try reader.readInteger(Int16.self, "ErrorCode"))
+            if code == .unsupportedVersion, version > 0 {
+                return requestVersions(in: fallback(frame, below: version), deadline: deadline)
+            }
+            guard !code.isError else { return close(.malformed(address, "ApiVersions failed with \(code)")) }
+            let response = try Channel.decode(ApiVersionsResponse.self, frame: frame, version: version)
+            becomeReady(AnnouncedVersions(response))
+        } catch {
+            close(.malformed(address, "\(error)"))
+        }
+    }
+
+    /// Returns the highest version of ApiVersions that the response names below `version`, or 0 if it names none.
+    private func fallback(_ frame: ByteSlice, below version: Int16) -> Int16 {
+        guard let response = try? Channel.decode(ApiVersionsResponse.self, frame: frame, version: 0),
+            let theirs = AnnouncedVersions(response)[.apiVersions]
+        else { return 0 }
+        return theirs.upperBound < version ? max(theirs.upperBound, 0) : 0
+    }
+}

@@ -1,0 +1,74 @@
+// Errors of one outgoing connection. An error code inside a response is no error here: the caller gets the response.
+
+import Bytes
+package import Environment
+package import KafkaProtocol
+
+/// Why a request on a channel got no response.
+package enum ChannelError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// The channel could not connect.
+    case unreachable(SocketAddress, NetworkError)
+    /// The connection closed before the response arrived. The peer may have handled the request.
+    case closed(SocketAddress, CloseReason)
+    /// The peer closed the connection instead of responding to ApiVersions or to the first request after it. It may
+    /// require TLS or authentication.
+    case unanswered(SocketAddress, ApiKey)
+    /// The response did not arrive in time. The peer may have handled the request. The channel closes.
+    case timedOut(SocketAddress, ApiKey)
+    /// The peer does not support the API in any version that this client can use for the request. The request was not
+    /// sent.
+    case unsupported(ApiKey)
+    /// The queue of the channel is full. The request was not sent.
+    case full
+    /// The peer violated the protocol. The channel closes.
+    case malformed(SocketAddress, String)
+
+    /// Whether another attempt on a new connection may succeed.
+    package var isRetriable: Bool {
+        switch self {
+        case .unreachable, .closed, .unanswered, .timedOut, .full: true
+        case .unsupported, .malformed: false
+        }
+    }
+
+    /// Whether the peer rejects this client's configuration, which waiting will not fix.
+    package var isRejection: Bool {
+        // A proxy without a broker behind it closes connections before any response, too.
+        if case .unanswered(_, let key) = self { key != .apiVersions } else { isAuthenticationFailure || isTlsFailure }
+    }
+
+    /// Whether authentication failed.
+    package var isAuthenticationFailure: Bool { networkError?.kind == .notAuthenticated }
+
+    /// Whether one side has refused the certificate of the other, or they cannot agree on encryption.
+    package var isTlsFailure: Bool { networkError?.kind == .insecure }
+
+    private var networkError: NetworkError? {
+        switch self {
+        case .unreachable(_, let error), .closed(_, .failed(let error)): error
+        default: nil
+        }
+    }
+
+    package var description: String {
+        switch self {
+        case .unreachable(let address, let error): "cannot connect to \(address): \(error)"
+        case .closed(let address, .closedHere): "the connection to \(address) was closed"
+        case .closed(let address, .endOfStream): "\(address) closed the connection"
+        case .closed(let address, .failed(let error)) where isAuthenticationFailure || isTlsFailure:
+            "\(address): \(error)"
+        case .closed(let address, .failed(let error)): "the connection to \(address) failed: \(error)"
+        case .unanswered(let address, let key): "\(address) closed the connection instead of responding to \(key)"
+        case .timedOut(let address, let key): "\(address) did not respond to \(key) in time"
+        case .unsupported(let key): "the broker does not support \(key) in a version that this client supports"
+        case .full: "too many requests are waiting for one broker"
+        case .malformed(let address, let reason): "\(address) sent an invalid response: \(reason)"
+        }
+    }
+}
+
+extension ChannelError {
+    static func malformed(_ address: SocketAddress, error: DecodeError) -> ChannelError {
+        .malformed(address, "\(error)")
+    }
+}

@@ -1,0 +1,153 @@
+// Caches a token issuer's public keys (JWKS). They are fetched at startup, periodically, and when a token names an
+// unknown key, since issuers rotate keys. If a fetch fails, the previous keys stay in use.
+//
+// Any thread may read the keys. Fetches start and complete on one event loop.
+
+import Basics
+import Bytes
+package import Environment
+package import HttpClientIO
+import Synchronization
+
+package final class JwksCache: Sendable {
+    /// The intervals between fetches.
+    package struct Intervals: Sendable {
+        package var refresh: Duration
+        /// The delay after a failure. Doubles with each further failure, up to `maxRetry`.
+        package var retry: Duration
+        package var maxRetry: Duration
+
+        package init(refresh: Duration, retry: Duration, maxRetry: Duration) {
+            self.refresh = refresh
+            self.retry = retry
+            self.maxRetry = maxRetry
+        }
+    }
+
+    private struct State: Sendable {
+        var keys: [JsonWebKey] = []
+        var isFetching = false
+        /// Failures since the last success.
+        var failures = 0
+        var timer: TimerToken?
+        /// Callbacks waiting for the current fetch.
+        var waiting: [Confined<() -> Void>] = []
+        /// Unknown key IDs that triggered a fetch, and when they did.
+        var missing: [String: Instant] = [:]
+
+        mutating func mayFetch(_ name: String, at now: Instant) -> Bool {
+            missing = missing.filter { now - $0.value < missingInterval }
+            return name.utf8.count <= maxName && missing[name] == nil && missing.count < maxMissing
+        }
+    }
+
+    /// Each unknown key ID triggers at most one fetch per interval.
+    private static let missingInterval: Duration = .seconds(60)
+    private static let maxMissing = 16
+    private static let maxName = 1000
+
+    private let request: WebRequest?
+    private let intervals: Intervals
+    private let loop: (any EventLoop)?
+    private let logger: Logger?
+    private let state: Mutex<State>
+
+    /// Begins to fetch the keys inside `loop`.
+    package init(_ request: WebRequest, intervals: Intervals, on loop: any EventLoop, logger: Logger) {
+        self.request = request
+        self.intervals = intervals
+        self.loop = loop
+        self.logger = logger
+        state = Mutex(State())
+        loop.post { self.fetch() }
+    }
+
+    /// Keys that never change.
+    package init(fixed keys: [JsonWebKey]) {
+        request = nil
+        loop = nil
+        logger = nil
+        intervals = Intervals(refresh: .zero, retry: .zero, maxRetry: .zero)
+        state = Mutex(State(keys: keys))
+    }
+
+    /// Whether the token's key ID is known.
+    func hasKey(of token: JsonWebToken) -> Bool {
+        state.withLock { state in state.keys.contains { token.keyId == nil || $0.id == token.keyId } }
+    }
+
+    /// Whether one of the keys has signed `token`.
+    func haveSigned(_ token: JsonWebToken) -> Bool {
+        let keys = state.withLock { state in state.keys.filter { token.keyId == nil || $0.id == token.keyId } }
+        return keys.contains { $0.hasSigned(token) }
+    }
+
+    /// Refreshes the keys because the key ID `name` is unknown. `completion` runs on `loop`, immediately if the refresh
+    /// is rate limited.
+    func fetch(for name: String, on loop: any EventLoop, completion: @escaping () -> Void) {
+        let waiter = Confined(completion, to: loop)
+        let (waits, begins) = state.withLock { state -> (Bool, Bool) in
+            if !state.isFetching {
+                guard self.loop != nil, state.mayFetch(name, at: loop.now) else { return (false, false) }
+                state.missing[name] = loop.now
+            }
+            state.waiting.append(waiter)
+            return (true, !state.isFetching)
+        }
+        if begins { self.loop?.post { self.fetch() } }
+        if !waits { completion() }
+    }
+
+    private func fetch() {
+        guard let request, let loop else { return }
+        let (begins, timer) = state.withLock { state in
+            defer {
+                state.isFetching = true
+                state.timer = nil
+            }
+            return (!state.isFetching, state.timer)
+        }
+        guard begins else { return }
+        if let timer { loop.cancel(timer) }
+        request.sendToIssuer { result in
+            let keys = result.flatMap { text in
+                Result { () throws(SecurityError) in
+                    let keys = try JsonWebKey.set(text)
+                    guard !keys.isEmpty else {
+                        throw SecurityError("\(request.address) has no key for signatures that is served")
+                    }
+                    return keys
+                }
+            }
+            loop.post { self.finish(keys, loop: loop) }
+        }
+    }
+
+    private func finish(_ result: Result<[JsonWebKey], SecurityError>, loop: any EventLoop) {
+        let (waiting, failures, hasKeys) = state.withLock { state in
+            state.isFetching = false
+            if case .success(let keys) = result {
+                state.keys = keys
+                state.failures = 0
+            } else {
+                state.failures += 1
+            }
+            defer { state.waiting = [] }
+            return (state.waiting, state.failures, !state.keys.isEmpty)
+        }
+        if case .failure(let error) = result {
+            logger?.warning(
+                "connection", message: "cannot fetch the keys of the issuer of tokens",
+                fields: [
+                    ("reason", error.description),
+                    ("consequence", hasKeys ? "the former keys count" : "no token is accepted"),
+                ],
+                atMostEvery: .seconds(10))
+        }
+        let doubled = intervals.retry * (1 << min(max(failures - 1, 0), 20))
+        let delay = failures == 0 ? intervals.refresh : min(doubled, intervals.maxRetry)
+        let timer = loop.schedule(at: loop.now + delay) { self.fetch() }
+        state.withLock { $0.timer = timer }
+        for waiter in waiting { waiter.confinement.post { waiter.value() } }
+    }
+}

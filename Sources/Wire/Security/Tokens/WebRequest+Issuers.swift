@@ -1,0 +1,32 @@
+// HTTP requests to an OAuth token issuer.
+
+import Bytes
+package import Environment
+package import HttpClientIO
+
+extension WebRequest {
+    package init(_ address: String) throws(SecurityError) {
+        guard let request = WebRequest(to: address) else {
+            throw SecurityError("'\(address)' is no address of an issuer; expected http://… or https://…")
+        }
+        self = request
+    }
+
+    /// Trusts the certificates in the file at `path`, or the system's if it is nil. `key` is the setting's name, for
+    /// error messages.
+    package mutating func trust(_ path: String?, key: String, files: any FileSystem) throws(SecurityError) {
+        guard let path, !path.isEmpty else { return }
+        let store = try TlsStore(key: key, path: path, files: files)
+        guard String(decoding: store.content, as: UTF8.self).contains("-----BEGIN CERTIFICATE") else {
+            throw SecurityError(
+                "\(store.source) has no certificates in PEM, which the issuer of tokens needs; `openssl pkcs12 -in \(path) -nokeys`"
+                    + " prints those of a PKCS#12 file")
+        }
+        trustedFile = path
+    }
+
+    /// Sends the request. `completion` runs on a thread of its own.
+    func sendToIssuer(_ completion: @escaping @Sendable (Result<ByteSlice, SecurityError>) -> Void) {
+        send { completion($0.mapError { SecurityError($0.description) }) }
+    }
+}

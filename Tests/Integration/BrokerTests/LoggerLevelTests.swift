@@ -1,0 +1,127 @@
+// Levels of the log's components, read and changed while the node runs (KIP-412).
+
+import Basics
+import Broker
+import Environment
+import Foundation
+import KafkaProtocol
+import Reactor
+import Testing
+
+@Suite struct LoggerLevelTests {
+    private static func levels(_ peer: Peer) throws -> [String: String?] {
+        let request = DescribeConfigsRequest {
+            $0.resources = [
+                DescribeConfigsRequest.DescribeConfigsResource {
+                    $0.resourceType = 8
+                    $0.resourceName = "1"
+                }
+            ]
+        }
+        let configs = try peer.call(request, version: 4).results[0].configs
+        return Dictionary(configs.map { ($0.name, $0.value) }) { first, _ in first }
+    }
+
+    private static func resource(
+        _ type: Int8, _ name: String, _ key: String, _ value: String?, operation: Int8 = 0
+    ) -> IncrementalAlterConfigsRequest.AlterConfigsResource {
+        IncrementalAlterConfigsRequest.AlterConfigsResource {
+            $0.resourceType = type
+            $0.resourceName = name
+            $0.configs = [
+                IncrementalAlterConfigsRequest.AlterableConfig {
+                    $0.name = key
+                    $0.value = value
+                    $0.configOperation = operation
+                }
+            ]
+        }
+    }
+
+    private static func change(
+        _ peer: Peer, _ resources: [IncrementalAlterConfigsRequest.AlterConfigsResource], validateOnly: Bool = false
+    ) throws -> [IncrementalAlterConfigsResponse.AlterConfigsResourceResponse] {
+        let request = IncrementalAlterConfigsRequest {
+            $0.resources = resources
+            $0.validateOnly = validateOnly
+        }
+        return try peer.call(request, version: 1).responses
+    }
+
+    @Test func `a component logs from its own level on, or from that of root`() throws {
+        try withBroker { broker in
+            let peer = try Peer(port: broker.port)
+            #expect(try Self.levels(peer)["connection"] == "INFO" && Self.levels(peer)["root"] == "INFO")
+            #expect(try Self.change(peer, [Self.resource(8, "1", "connection", "ERROR")])[0].errorCode == .none)
+            #expect(try Self.levels(peer)["connection"] == "ERROR" && Self.levels(peer)["log"] == "INFO")
+            func sendNonsense() throws {
+                let other = try Peer(port: broker.port)
+                other.write([255, 255, 255, 255])
+                guard case .closed = other.receive() else { throw TestFailure("a length below 0 is answered") }
+            }
+            try sendNonsense()
+            #expect(broker.log.holding("impossible length").isEmpty)
+            #expect(
+                try Self.change(peer, [Self.resource(8, "1", "connection", nil, operation: 1)])[0].errorCode == .none)
+            try sendNonsense()
+            #expect(broker.log.holding("impossible length").count == 1)
+            #expect(
+                try Self.change(peer, [Self.resource(8, "1", "root", "WARN")], validateOnly: true)[0].errorCode == .none
+            )
+            #expect(try Self.levels(peer)["connection"] == "INFO")
+            #expect(try Self.change(peer, [Self.resource(8, "1", "root", "WARN")])[0].errorCode == .none)
+            #expect(try Set(Self.levels(peer).values) == ["WARN"])
+        }
+    }
+
+    @Test func `rejects unknown loggers, unknown levels and other nodes`() throws {
+        try withBroker { broker in
+            let peer = try Peer(port: broker.port)
+            let wrong: [(IncrementalAlterConfigsRequest.AlterConfigsResource, ErrorCode)] = [
+                (Self.resource(8, "1", "kafka.server", "INFO"), .invalidConfig),
+                (Self.resource(8, "1", "log", "LOUD"), .invalidConfig),
+                (Self.resource(8, "2", "log", "INFO"), .invalidRequest),
+                (Self.resource(8, "", "log", "INFO"), .invalidRequest),
+                (Self.resource(8, "1", "log", nil), .invalidRequest),
+                (Self.resource(8, "1", "root", nil, operation: 1), .invalidRequest),
+                (Self.resource(8, "1", "log", "INFO", operation: 2), .invalidRequest),
+            ]
+            for (resource, code) in wrong { #expect(try Self.change(peer, [resource])[0].errorCode == code) }
+        }
+    }
+
+    @Test func `a request for loggers and topics changes both`() throws {
+        try withBroker { broker in
+            let peer = try Peer(port: broker.port)
+            try peer.create("t")
+            let resources = [Self.resource(8, "1", "log", "ERROR"), Self.resource(2, "t", "retention.ms", "77")]
+            let answers = try Self.change(peer, resources)
+            #expect(Set(answers.map(\.resourceName)) == ["1", "t"] && answers.allSatisfy { $0.errorCode == .none })
+            #expect(try Self.levels(peer)["log"] == "ERROR")
+        }
+    }
+
+    @Test func `a change of a certificate is checked also beside one of a logger`() throws {
+        try withBroker { broker in
+            let peer = try Peer(port: broker.port)
+            let certificate = Self.resource(4, "1", "listener.name.x.ssl.keystore.location", "/nowhere/x.p12")
+            let answers = try Self.change(peer, [Self.resource(8, "1", "log", "ERROR"), certificate])
+            let codes = Dictionary(answers.map { ($0.resourceType, $0.errorCode) }) { first, _ in first }
+            #expect(codes == [8: ErrorCode.none, 4: .invalidRequest])
+        }
+    }
+
+    @Test func `every component that writes lines is listed`() throws {
+        let sources = Golden.package.appendingPathComponent("Sources")
+        let files = FileManager.default.enumerator(at: sources, includingPropertiesForKeys: nil)
+        var found: Set<String> = []
+        while let file = files?.nextObject() as? URL {
+            guard file.pathExtension == "swift" else { continue }
+            let text = try String(contentsOf: file, encoding: .utf8)
+            for match in text.matches(of: /ogger\.(?:info|warning|error)\(\s*"([^"]+)"/) {
+                found.insert(String(match.1))
+            }
+        }
+        #expect(found.count > 5 && found.subtracting(Logger.components) == [])
+    }
+}

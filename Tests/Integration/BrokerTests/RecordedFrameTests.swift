@@ -1,0 +1,92 @@
+// Sends every recorded request of a real cluster to this broker: it must respond in the same version, or close the
+// connection where Kafka does.
+
+import Broker
+import Bytes
+import Foundation
+import KafkaAdminApi
+import KafkaProtocol
+import Testing
+
+@Suite struct RecordedFrameTests {
+    /// Kafka does not respond to some requests and keeps the connection open (a produce with null records, a second
+    /// ApiVersions with SASL). This broker responds to them, so that no client waits without end.
+    @Test func `responds to every recorded request of a served API`() throws {
+        try withBroker(["broker.rack": "r1"]) { broker in
+            let witness = try Peer(port: broker.port)
+            var counts = (answered: 0, closed: 0, silent: 0, notServed: 0)
+            let requests = try Golden.frames().filter(\.isRequest)
+            let served = requests.filter { ProtocolSupport.served[$0.key] != nil }
+            counts.notServed = requests.count - served.count
+            // Many at the same time, each on its own connection, since some responses take seconds.
+            for start in stride(from: 0, to: served.count, by: 50) {
+                let asked = try served[start..<min(start + 50, served.count)].map { frame in
+                    let peer = try Peer(port: broker.port)
+                    let bytes = try Golden.bytes("wire/\(frame.file)")
+                    peer.send(bytes)
+                    return (frame, peer, ByteSlice(bytes))
+                }
+                for (frame, peer, bytes) in asked { try Self.check(frame, peer, bytes, &counts) }
+                _ = try witness.call(MetadataRequest { $0.topics = [] }, version: 9)
+            }
+            #expect(counts.answered > 500)
+            print("recorded requests: \(counts)")
+        }
+    }
+
+    private static func check(
+        _ frame: Golden.Frame, _ peer: Peer, _ bytes: ByteSlice,
+        _ counts: inout (answered: Int, closed: Int, silent: Int, notServed: Int)
+    ) throws {
+        let key = try #require(ApiKey(rawValue: frame.key))
+        let isServed = ProtocolSupport.served[frame.key]?.contains(frame.version) ?? false
+        if frame.answered == "no (acks=0)" {
+            peer.patience(milliseconds: 200)
+            // The topic does not exist, and Kafka closes the connection then.
+            if case .frame = peer.receive() { Issue.record("\(frame.file): an answer to acks=0") }
+            counts.silent += 1
+            return
+        }
+        switch peer.receive() {
+        case .frame(let answer):
+            #expect(isServed || key == .apiVersions, "\(frame.file)")
+            let (id, fields) = try readResponse(answer, key, isServed ? frame.version : 0)
+            #expect(id == bytes.load(Int32.self, at: 4), "\(frame.file)")
+            #expect(!fields.entries.isEmpty)
+            counts.answered += 1
+        case .closed:
+            #expect(!isServed && key != .apiVersions, "\(frame.file)")
+            counts.closed += 1
+        case .silence: Issue.record("\(frame.file): no answer")
+        }
+    }
+
+    @Test func `closes the connection where Kafka does`() throws {
+        try withBroker { broker in
+            for name in ["0-v2", "1-v3", "2-v0", "200-v0", "3-v99", "4-v0", "8-v0"] {
+                let peer = try Peer(port: broker.port)
+                peer.send(try Golden.bytes("wire-refused/\(name)-req.bin"))
+                guard case .closed = peer.receive() else {
+                    Issue.record("\(name) was not refused")
+                    continue
+                }
+            }
+            let versions = try Peer(port: broker.port).call(
+                ApiVersionsRequest {
+                    $0.clientSoftwareName = "test"
+                    $0.clientSoftwareVersion = "1"
+                }, version: 4)
+            // Those for metrics of clients are announced while somebody wants the metrics.
+            #expect(versions.errorCode == .none && versions.apiKeys.count == ProtocolSupport.served.count - 2)
+        }
+    }
+
+    @Test func `Docs/protocol-support.md is up to date`() throws {
+        let path = Golden.package.appendingPathComponent("Docs/protocol-support.md")
+        if ProcessInfo.processInfo.environment["MARTLET_WRITE_DOCS"] != nil {
+            try ProtocolSupport.markdown.write(to: path, atomically: true, encoding: .utf8)
+        }
+        let page = try String(contentsOf: path, encoding: .utf8)
+        #expect(page == ProtocolSupport.markdown, "with MARTLET_WRITE_DOCS=1 this test writes it anew")
+    }
+}

@@ -1,0 +1,55 @@
+// A fetch waits until all its partitions together have `min_bytes`.
+
+import Bytes
+import KafkaProtocol
+import Testing
+
+@Suite struct FetchWaitTests {
+    private static let partitions: Range<Int32> = 0..<3
+
+    /// A fetch of all partitions from their start, with a maximum wait of one minute.
+    private static func fetch(_ topic: String, _ partitions: Range<Int32>, minBytes: Int) -> FetchRequest {
+        FetchRequest {
+            $0.replicaId = -1
+            $0.maxWaitMs = 60_000
+            $0.minBytes = Int32(minBytes)
+            $0.topics = [
+                FetchRequest.FetchTopic {
+                    $0.topic = topic
+                    $0.partitions = partitions.map { index in
+                        FetchRequest.FetchPartition {
+                            $0.partition = index
+                            $0.partitionMaxBytes = 1 << 20
+                        }
+                    }
+                }
+            ]
+        }
+    }
+
+    @Test func `a fetch returns when its partitions together have the minimum bytes`()
+        throws
+    {
+        try withBroker { broker in
+            let reader = try Peer(port: broker.port)
+            let witness = try Peer(port: broker.port)
+            let writer = try Peer(port: broker.port)
+            try writer.create("t", partitions: 3)
+            let records = try batch()
+            reader.send(Self.fetch("t", Self.partitions, minBytes: 3 * records.count), version: 11)
+            for index in Self.partitions {
+                // This fetch of one partition shows that the append has woken the other fetch, which still waits.
+                witness.send(Self.fetch("t", index..<index + 1, minBytes: 1), version: 11)
+                var request = Peer.production(records, to: "t")
+                request.topicData[0].partitionData[0].index = index
+                let produced = try writer.call(request, version: 9)
+                #expect(produced.responses[0].partitionResponses[0].errorCode == .none)
+                let heard = try witness.answer(to: FetchRequest.self, version: 11)
+                #expect(heard.responses[0].partitions[0].records.count == records.count)
+            }
+            let answer = try reader.answer(to: FetchRequest.self, version: 11)
+            #expect(answer.responses[0].partitions.map(\.partitionIndex) == Array(Self.partitions))
+            #expect(answer.responses[0].partitions.map(\.records.count) == Self.partitions.map { _ in records.count })
+        }
+    }
+}

@@ -1,1 +1,0 @@
-../../Fuzz/Sources/FuzzStorage/DamagedFolder.swift

@@ -1,0 +1,259 @@
+// A node of the cluster scenario and its faults: graceful shutdown, crash, power loss, disk replacement, pauses,
+// slowness, and a full or failing disk. A stopped node restarts automatically.
+
+import Basics
+import Broker
+import ClusterImage
+import MetadataService
+
+/// One node.
+final class ClusterNode {
+    enum DiskFault: CaseIterable { case full, writes, reads, syncs }
+
+    struct ActiveFault {
+        var fault: DiskFault
+        var directory: String
+        var until: Int64
+        /// The node's `startCount` when the fault began.
+        var startCount: Int
+
+        /// I/O errors may take the log directory offline, whereas the broker waits out a full disk.
+        var isLasting: Bool { fault != .full }
+    }
+
+    let plan: ClusterPlan.Node
+    let machine: Machine
+    private let simulator: Simulator
+    private(set) var restartsAt: Int64?
+    private var stopsSince: Int64?
+    /// The node crashed or was unregistered, and has not yet rejoined all its ISRs.
+    private(set) var isUnclean = false
+    /// The node's failure may have lost records.
+    private(set) var mayHaveLostData = false
+    /// What its disk does wrong now, and until when.
+    private(set) var activeFault: ActiveFault?
+    /// An operator is about to take it out of the cluster.
+    private var isBeingUnregistered = false
+    /// How many processes it has had.
+    private(set) var startCount = 0
+    /// A part of its data was taken away, and is not known to be back.
+    private(set) var hasGaps = false
+    /// What its disk lacks at the next start.
+    var loss: DirectoryLoss?
+    /// Partitions as they were at the last start.
+    private(set) var backups: [String: Directory] = [:]
+    /// A move between log directories was requested, so a fault may take both offline.
+    var moves = false
+
+    init(_ simulator: Simulator, internet: VirtualInternet, cluster: ClusterPlan, plan: ClusterPlan.Node) {
+        self.simulator = simulator
+        self.plan = plan
+        machine = Machine(simulator, internet: internet, settings: cluster.settings(of: plan), name: plan.name)
+        machine.formatOptions = cluster.formatOptions(of: plan)
+    }
+
+    var isUp: Bool { machine.broker != nil && !machine.hasExited }
+    var isStopping: Bool { stopsSince != nil }
+    /// The node is serving, with no shutdown or disk fault in progress.
+    var isSteady: Bool { isUp && machine.hasStarted && !isStopping && activeFault == nil }
+    /// The node's metadata image, or nil while it reflects only the local log, which may be uncommitted. A
+    /// controller-only node serves immediately, so it must first have advanced past `firstEnd`.
+    var image: ClusterImage? {
+        guard isUp, machine.hasStarted, let image = machine.broker?.image else { return nil }
+        return plan.isBroker || image.endOffset > firstEnd ? image : nil
+    }
+
+    /// Where the metadata on its disk ended when it began.
+    private var firstEnd = Offset.none
+
+    func start() {
+        restartsAt = nil
+        loss?.apply(self, simulator: simulator)
+        loss = nil
+        backups = Dictionary(
+            uniqueKeysWithValues: partitionDirectories.map { ($0, machine.disk.backup($0) ?? Directory()) })
+        startCount += 1
+        simulator.addTrace("START \(plan.name)")
+        machine.start()
+        firstEnd = machine.broker?.image.endOffset ?? .none
+    }
+
+    /// Without this folder the node ends by itself.
+    private func isVital(_ directory: String) -> Bool { directory == plan.directories[0] || moves }
+
+    /// Whether it can go on, and start, with its disk as it is.
+    var isViable: Bool { activeFault.map { !isVital($0.directory) } ?? true }
+
+    /// Performs due repairs, stops and restarts. Returns a description of any unexpected failure.
+    func maintain() -> String? {
+        if let activeFault, activeFault.until <= simulator.now { repair() }
+        if machine.hasHalted, isViable || activeFault?.isLasting != true, restartsAt == nil {
+            return "\(plan.name) halted"
+        }
+        // Nobody starts on a bad disk.
+        let mustServe = activeFault == nil || (isViable && !machine.hasStarted)
+        if let failure = machine.failure, mustServe, restartsAt == nil { return "\(plan.name) failed: \(failure)" }
+        if isStopping, machine.hasExited {
+            stopsSince = nil
+            machine.end()
+        }
+        if let at = restartsAt, !isStopping, at <= simulator.now, isViable { start() }
+        return nil
+    }
+
+    func stop(downFor duration: Int64) {
+        stopsSince = simulator.now
+        restartsAt = simulator.now + duration
+        machine.beginStop()
+    }
+
+    /// How long the stop has taken.
+    var stopping: Int64 { stopsSince.map { simulator.now - $0 } ?? 0 }
+
+    func kill(power: Bool, loses: Bool, downFor duration: Int64) {
+        stopsSince = nil
+        machine.kill(power: power)
+        isUnclean = true
+        mayHaveLostData = mayHaveLostData || loses
+        restartsAt = simulator.now + duration
+    }
+
+    func wipe(downFor duration: Int64) {
+        kill(power: true, loses: true, downFor: duration)
+        simulator.addTrace("NEW DISK \(plan.name)")
+        machine.disk.erase()
+        // A former voter rejoins with a new directory ID.
+        if machine.formatOptions != nil { machine.formatOptions = FormatOptions(voters: .none) }
+    }
+
+    /// One of its folders gets a new disk.
+    func replace(_ directory: String, downFor duration: Int64) {
+        kill(power: false, loses: true, downFor: duration)
+        simulator.addTrace("NEW DISK \(plan.name) \(directory)")
+        machine.replace(directory)
+    }
+
+    /// Shuts down gracefully, and removes some durable data before the next start.
+    func lose(_ loss: DirectoryLoss, downFor duration: Int64) {
+        stop(downFor: duration)
+        self.loss = loss
+        isUnclean = true
+        mayHaveLostData = true
+        hasGaps = true
+    }
+
+    /// An operator will take the broker out of the cluster while it serves.
+    func unregister() -> () -> Void {
+        isUnclean = true
+        isBeingUnregistered = true
+        return { self.isBeingUnregistered = false }
+    }
+
+    // MARK: The disk
+
+    /// Injects a temporary disk fault. `loses` means that acknowledged records may be lost.
+    func damage(_ fault: DiskFault, of directory: String, loses: Bool, for duration: Int64) {
+        simulator.addTrace("DISK \(plan.name) \(directory) \(fault) for \(duration / 1_000_000) ms")
+        let harm = ActiveFault(
+            fault: fault, directory: directory, until: simulator.now + duration, startCount: startCount)
+        if harm.isLasting {
+            isUnclean = true
+            mayHaveLostData = mayHaveLostData || loses
+        }
+        self.activeFault = harm
+        machine.disk.faults.change(below: directory) { volume in
+            switch fault {
+            case .full: volume.capacity = machine.disk.used(directory) + simulator.number(in: 0...4000)
+            case .writes: volume.failsWrites = true
+            case .reads: volume.failsReads = true
+            case .syncs: volume.failsSyncs = true
+            }
+        }
+    }
+
+    /// Clears the disk fault. Reboots after failed syncs, since the kernel has dropped those pages, and restarts the
+    /// broker if a log directory may be offline.
+    private func repair() {
+        guard let activeFault else { return }
+        simulator.addTrace("MENDED \(plan.name)")
+        machine.disk.faults.repair()
+        self.activeFault = nil
+        let mayBeOffline = activeFault.startCount != startCount || (activeFault.isLasting && moves)
+        if activeFault.fault == .syncs {
+            kill(power: true, loses: false, downFor: 200_000_000)
+        } else if machine.hasHalted || machine.failure != nil || (mayBeOffline && isUp) {
+            kill(power: false, loses: false, downFor: 200_000_000)
+        }
+    }
+
+    func recoverNow() {
+        if activeFault != nil { repair() }
+        if restartsAt != nil { restartsAt = simulator.now }
+        machine.lifetime.stalledUntil = 0
+        machine.lifetime.stalledLoop.until = 0
+        machine.lifetime.maxPoolDelay = nil
+        // Records that seem to be of a time far ahead are refused, and rightly.
+        machine.wallClockJump = 0
+    }
+
+    /// Clears the failure flags once this incarnation of the broker is in all its ISRs.
+    func review(_ newest: ClusterImage) {
+        guard isUnclean, isSteady, !isBeingUnregistered, let epoch = machine.broker?.brokerEpoch else { return }
+        let id = NodeId(plan.id)
+        let isBack =
+            !plan.isBroker
+            || (epoch >= 0 && newest.brokers[id]?.epoch == epoch && newest.brokers[id]?.isFenced == false
+                && newest.topics.values.allSatisfy { topic in
+                    topic.partitions.values.allSatisfy { !$0.replicas.contains(id) || $0.inSync.contains(id) }
+                })
+        if isBack {
+            isUnclean = false
+            mayHaveLostData = false
+            hasGaps = false
+        }
+    }
+
+    // MARK: Log directories
+
+    /// The folders of all partitions but the metadata, sorted.
+    var partitionDirectories: [String] {
+        let names = plan.directories.flatMap { machine.disk.files(in: $0) }.filter {
+            $0.hasSuffix("/partition.metadata")
+        }
+        return names.map { String($0.dropLast("/partition.metadata".count)) }.sorted()
+            .filter { !$0.hasSuffix("-delete") && !$0.contains("/__cluster_metadata-") }
+    }
+
+    /// The bytes of a partition's log.
+    func log(of partition: TopicPartition) -> [UInt8] {
+        plan.directories.flatMap { machine.disk.files(in: "\($0)/\(partition)") }.filter { $0.hasSuffix(".log") }
+            .flatMap { machine.disk[$0] ?? [] }
+    }
+
+    /// The log folders that hold the partition.
+    func directories(of partition: TopicPartition) -> [String] {
+        plan.directories.filter { !machine.disk.files(in: "\($0)/\(partition)").isEmpty }
+    }
+
+    /// The id of a log folder, as its `meta.properties` says.
+    func directoryId(_ directory: String) -> String? {
+        let lines = String(decoding: machine.disk[directory + "/meta.properties"] ?? [], as: UTF8.self).split(
+            separator: "\n")
+        return lines.first { $0.hasPrefix("directory.id=") }.map { String($0.dropFirst("directory.id=".count)) }
+    }
+
+    /// Copies of replicas on their way to another folder.
+    var futureReplicaFiles: [String] {
+        plan.directories.flatMap { machine.disk.files(in: $0) }.filter { $0.contains("-future/") }
+    }
+
+    /// Whether the future replica belongs to a deleted topic. The node reports such directories at startup and leaves
+    /// them to the operator.
+    func isLeftOver(_ copy: String, of gone: Set<Uuid>) -> Bool {
+        guard let directory = copy.lastIndex(of: "/").map({ copy[..<$0] }),
+            let metadata = machine.disk["\(directory)/partition.metadata"]
+        else { return false }
+        let text = String(decoding: metadata, as: UTF8.self)
+        return gone.contains { text.contains("\($0)") }
+    }
+}

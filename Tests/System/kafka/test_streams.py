@@ -1,0 +1,234 @@
+"""Streams groups in the real program: internal topics, rights, what people see, a folder of Kafka, and counts through kills."""
+import collections
+import json
+import random
+import subprocess
+import sys
+import threading
+
+import pytest
+import recorded
+from access_fixtures import PASSWORDS, guarded  # noqa: F401
+from access_fixtures import run as run_as
+from admin_listener import SETTING, admin_port, ask
+from chaos_cluster import Cluster
+from confluent_kafka import Consumer, Producer, TopicPartition
+from harness import BINARY, FULL, SUPPORT, until
+from streams_member import StreamsMember, subtopology, word_count
+
+QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
+# Members stay for an hour, however slow a test is.
+LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
+ALL_TASKS = {(name, partition) for name in "01" for partition in range(3)}
+
+
+def martlet(address, *words, code=0):
+    done = subprocess.run(
+        [str(BINARY), *words, "-b", address], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
+    assert done.returncode == code, done
+    return done
+
+
+def beat_until(members, condition):
+    def step():
+        for member in members:
+            assert member.beat() in (None, 0), member.message
+        return condition()
+    until(step, what="the members did not come to that")
+
+
+def page(broker, path):
+    return ask(admin_port(broker), path)[2].decode()
+
+
+def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
+    broker = make_broker(SETTING, *QUICK, *LONG_SESSIONS)
+    martlet(broker.address, "group", "set", "counts", "streams.num.standby.replicas=1")
+    one, other = (StreamsMember(broker.address, "counts", word_count("counts")) for _ in range(2))
+    beat_until([one], lambda: one.statuses)
+    reason = "Source topics words are missing."
+    assert one.statuses == {1: reason}
+    listed = martlet(broker.address, "group", "list", "--no-headers").stdout
+    assert listed.split()[:4] == ["counts", "streams", "streams", "NotReady"]
+    for command in ("describe", "members", "explain"):
+        assert f"{reason}\ngroup counts: Create them" in martlet(broker.address, "group", command, "counts").stderr
+    assert reason in page(broker, "/console/group?name=counts") and "not ready" in page(broker, "/console/groups")
+    until(lambda: 'martlet_streams_not_ready_seconds{group="counts",reason="missing source topics"}' in page(broker, "/metrics"))
+
+    martlet(broker.address, "topic", "create", "words", "--partitions", "3")
+    beat_until([one, other], lambda: len(one.active) == len(other.active) == 3 and len(one.standby | other.standby) == 3)
+    assert one.active | other.active == ALL_TASKS
+    assert "compact" in martlet(broker.address, "topic", "settings", "counts-changelog", "cleanup.policy").stdout
+    names = {member.id: [f"{name}_{partition}" for name, partition in sorted(member.active)] for member in (one, other)}
+    found = json.loads(martlet(broker.address, "group", "members", "counts", "-o", "json").stdout)
+    assert {member["member"]: member["tasks"]["active"] for member in found["members"]} == names
+    assert found["problem"] is None and found["subtopologies"][1]["changelogs"] == ["counts-changelog"]
+    assert ",".join(names[one.id]) in martlet(broker.address, "group", "members", "counts").stdout
+    assert " ".join(names[one.id]) in page(broker, "/console/group?name=counts")
+    until(lambda: 'martlet_streams_tasks{group="counts",role="standby"} 3' in page(broker, "/metrics"))
+    assert "not_ready_seconds{" not in page(broker, "/metrics")
+    lag, = json.loads(martlet(broker.address, "group", "describe", "counts", "--sample", "0", "-o", "json").stdout)
+    assert len(lag["partitions"]) == 6 and {row["member"] for row in lag["partitions"]} == set(names)
+
+    martlet(broker.address, "group", "pause", "counts")
+    beat_until([one, other], lambda: not one.active and not other.active)
+    martlet(broker.address, "group", "resume", "counts")
+    beat_until([one, other], lambda: one.active | other.active == ALL_TASKS)
+    martlet(broker.address, "group", "delete", "counts", "-y", code=1)
+    assert [member.beat(-1) for member in (one, other)] == [0, 0]
+    martlet(broker.address, "group", "delete", "counts", "-y")
+    assert "counts" not in martlet(broker.address, "group", "list").stdout
+
+
+def test_members_hear_why_topics_do_not_fit_or_cannot_be_created(make_broker):
+    broker = make_broker(*QUICK, *LONG_SESSIONS)
+    martlet(broker.address, "topic", "create", "words", "--partitions", "3")
+    martlet(broker.address, "topic", "create", "names", "--partitions", "2")
+    joining = StreamsMember(broker.address, "join", [subtopology("0", sources=["words", "names"])])
+    beat_until([joining], lambda: joining.statuses)
+    assert joining.statuses == {2: "Following topics do not have the same number of partitions: [{names=2, words=3}]"}
+    wide = StreamsMember(broker.address, "wide", word_count("wide", replicas=3))
+    beat_until([wide], lambda: "Creation failed: wide-changelog (" in wide.statuses.get(3, ""))
+    assert "Creation failed" in martlet(broker.address, "group", "explain", "wide").stderr
+    # Without its plug-in Kafka keeps no description of a topology.
+    description = wide.ask(wide.coordinator, 93, 0, b"\5wide\2a\0\0\0\0\1\1\0")
+    assert description.numbers(">ih")[1] == 35
+    assert description.text() == "The broker has no streams group topology description plugin configured."
+
+
+def test_a_broker_without_the_protocol_says_so(make_broker):
+    broker = make_broker("group.coordinator.rebalance.protocols=classic,consumer")
+    member = StreamsMember(broker.address, "counts", word_count("counts"))
+    assert until(member.beat) == 35 and "group.coordinator.rebalance.protocols" in member.message
+
+
+def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(guarded):  # noqa: F811
+    def allow(*words):
+        guarded.admin("acl", "add", "--allow", "alice", *words)
+
+    guarded.admin("topic", "create", "words", "--partitions", "3")
+    guarded.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0", "streams.session.timeout.ms=60000")
+    allow("--group", "counts", "--operation", "read")
+    member = StreamsMember(guarded.address, "counts", word_count("counts"), login=("alice", PASSWORDS["alice"]))
+    assert until(member.beat) == 29
+    allow("--topic", "words", "--topic", "counts-*", "--operation", "read")
+    until(lambda: member.beat() == 0)
+    assert member.statuses[3].endswith("; Unauthorized to CREATE on topics counts-changelog, counts-repartition.")
+    assert "counts-changelog" not in guarded.admin("topic", "list")
+    allow("--topic", "counts-*", "--operation", "create")
+    beat_until([member], lambda: member.active == ALL_TASKS)
+    guarded.admin("acl", "add", "--allow", "bob", "--group", "counts", "--operation", "describe")
+
+    def refusal():
+        return run_as(guarded.address, "bob", "group", "members", "counts", code=4)
+    until(lambda: "bob may not describe a topic that the group uses" in refusal())
+    assert "words" not in refusal()
+
+
+def test_groups_in_a_folder_of_kafka_are_as_kafka_describes_them(make_broker_on, tmp_path):
+    broker = make_broker_on(recorded.unpack("data-streams", tmp_path), "node.id=1", "log.retention.ms=-1", *LONG_SESSIONS)
+    expected = json.loads((recorded.FOLDER / "expected-admin-streams.json").read_text())["streamsGroups"]
+    # A member of this group has half a minute to revoke its tasks.
+    expected.sort(key=lambda group: group["groupId"] != "half")
+
+    def names(assignment):
+        return [f"{part['subtopologyId']}_{partition}" for part in assignment["activeTasks"] for partition in part["partitions"]]
+
+    lines = martlet(broker.address, "group", "members", *(group["groupId"] for group in expected), "-o", "json").stdout.splitlines()
+    assert len(lines) == len(expected) > 20
+    for found, group in zip(map(json.loads, lines), expected):
+        assert (found["type"], found["state"], found["epoch"]) == ("streams", group["groupState"], group["groupEpoch"])
+        assert ({one["member"]: (one["tasks"]["active"], one["target_tasks"]["active"]) for one in found["members"]}
+                == {one["memberId"]: (names(one["assignment"]), names(one["targetAssignment"])) for one in group["members"]})
+
+
+# Counts through kills
+
+class Instance:
+    """A process of `streams_counter.py`, with the tasks that it has last printed."""
+
+    def __init__(self, cluster, log):
+        program = SUPPORT / "streams_counter.py"
+        self.process = subprocess.Popen([sys.executable, program, cluster.servers, "counts"], stdout=subprocess.PIPE, stderr=log)
+        self.tasks = {"active": [], "standby": []}
+        threading.Thread(target=lambda: [self.tasks.update(json.loads(line)) for line in self.process.stdout], daemon=True).start()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait(60)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    made = Cluster(tmp_path, has_links=False)
+    settings = [
+        *QUICK, "group.streams.num.standby.replicas=1", "default.replication.factor=3", "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=3", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+        *(f"group.streams.{key}.ms=12000" for key in ("session.timeout", "min.session.timeout")),
+        *(f"group.streams.{key}.ms=500" for key in ("heartbeat.interval", "min.heartbeat.interval"))]
+    for node in made.nodes:
+        node.settings |= dict(setting.split("=") for setting in settings)
+    made.instances = []
+    try:
+        made.start()
+        made.make("words", 3)
+        yield made
+    finally:
+        for instance in made.instances:
+            instance.kill()
+        made.end()
+
+
+@pytest.mark.release
+def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster, tmp_path):
+    settings = {"bootstrap.servers": cluster.servers, "log_level": 0, "reconnect.backoff.max.ms": 200}
+    producer = Producer(settings | {"enable.idempotence": True})
+    reader = Consumer(settings | {"group.id": "reader", "enable.auto.commit": False, "isolation.level": "read_committed"})
+    sent, counted, chance, instances = collections.Counter(), collections.Counter(), random.Random(1), cluster.instances
+    log = open(tmp_path / "instances.log", "ab")
+
+    def read():
+        for message in reader.consume(10_000, 0.05):
+            if not message.error():
+                assert int(message.value()) == counted[message.key()] + 1, f"{message.key()} is counted twice, or not at all"
+                counted[message.key()] += 1
+        assert all(instance.process.poll() is None for instance in instances), (tmp_path / "instances.log").read_text()
+
+    def with_words_until(condition, what):
+        def step():
+            for word in chance.choices([f"word-{number}".encode() for number in range(30)], k=5):
+                producer.produce("words", word, partition=chance.randrange(3))
+                sent[word] += 1
+            read()
+            return condition()
+        until(step, 240, what)
+
+    def settle():
+        """Waits until the living instances share the tasks, and have counted all that was sent until now."""
+        with_words_until(lambda: all(len(instance.tasks["active"]) == 3 for instance in instances)
+                         and sum(len(instance.tasks["standby"]) for instance in instances) == 3, "the tasks are not shared")
+        goal = sent.copy()
+        with_words_until(lambda: counted >= goal, "the words are not counted")
+
+    def leader(topic):
+        def find():
+            found = producer.list_topics(topic, timeout=60).topics[topic].partitions.get(0)
+            return found and found.leader > 0 and cluster.nodes[found.leader - 1]
+        return until(find)
+
+    instances += [Instance(cluster, log) for _ in range(2)]
+    until(lambda: any(instance.tasks["active"] for instance in instances))
+    reader.assign([TopicPartition("counts-changelog", partition, 0) for partition in range(3)])
+    settle()
+    for topic in ["__consumer_offsets", "counts-changelog", "counts-repartition"] * 3 if FULL else ["__consumer_offsets"]:
+        # A member dies, and the leader that would notice it. A third instance comes meanwhile.
+        node = leader(topic)
+        instances.pop(0).kill()
+        node.kill()
+        instances.append(Instance(cluster, log))
+        settle()
+        node.start()
+        cluster.settle()
+    assert producer.flush(120) == 0
+    until(lambda: read() or counted.total() >= sent.total(), 240, "the last words are not counted")
+    assert counted == sent

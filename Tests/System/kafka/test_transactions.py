@@ -1,0 +1,271 @@
+"""Transactions of real clients: what is committed is read, what is aborted is not, and a twin or a late producer is fenced."""
+import json
+import os
+import random
+import signal
+import struct
+import subprocess
+import sys
+import time
+
+import aiokafka
+import confluent_kafka
+import kafka
+import pytest
+from harness import BINARY, FULL, SUPPORT, until
+from kafka.admin import KafkaAdminClient, NewTopic
+from kafka.record.default_records import DefaultRecordBatchBuilder
+from metrics_fixtures import figures
+from raw_client import RawClient
+from tour_fixtures import run
+from transactional_clients import CLIENTS
+
+ERRORS = (confluent_kafka.KafkaException, kafka.errors.KafkaError, aiokafka.errors.KafkaError)
+COPIER = SUPPORT / "transactional_copier.py"
+
+
+def martlet(broker, *words):
+    return subprocess.run(
+        [BINARY, *words, "-b", broker.address], check=True, capture_output=True, text=True, timeout=60).stdout
+
+
+def create(broker, *topics, partitions=3):
+    admin = KafkaAdminClient(bootstrap_servers=broker.address)
+    admin.create_topics([NewTopic(topic, partitions, 1) for topic in topics])
+    admin.close()
+
+
+def read(broker, topic, isolation="read_committed", count=None):
+    """The values of a topic, up to the last stable offset or to the end, as a consumer of this isolation gets them."""
+    consumer = confluent_kafka.Consumer({
+        "bootstrap.servers": broker.address, "group.id": f"reader-{random.random()}", "auto.offset.reset": "earliest",
+        "isolation.level": isolation, "enable.partition.eof": True, "enable.auto.commit": False})
+    partitions = consumer.list_topics(topic, timeout=60).topics[topic].partitions
+    consumer.assign([confluent_kafka.TopicPartition(topic, number, 0) for number in partitions])
+    ended, values = set(), []
+    deadline = time.monotonic() + 60
+    while len(ended) < len(partitions) or count and len(values) < count:
+        assert time.monotonic() < deadline, f"{len(values)} records, ends of {ended}"
+        message = consumer.poll(1)
+        if message is None:
+            continue
+        if message.error():
+            assert message.error().code() == confluent_kafka.KafkaError._PARTITION_EOF, message.error()
+            ended.add(message.partition())
+        else:
+            values.append(message.value().decode())
+    consumer.close()
+    return values
+
+
+def wait_for_markers(broker, name, state="CompleteCommit"):
+    """A producer hears of the end of its transaction before the partitions do."""
+    until(lambda: state in martlet(broker, "transaction", "describe", name), what=f"{name} is not in {state}")
+
+
+def producer(broker, name, **settings):
+    made = confluent_kafka.Producer({
+        "bootstrap.servers": broker.address, "transactional.id": name, "transaction.timeout.ms": 60000,
+        **{key.replace("_", "."): value for key, value in settings.items()}})
+    made.init_transactions(30)
+    return made
+
+
+@pytest.fixture(params=CLIENTS, ids=lambda client: client.__name__.lower())
+def transactional(request):
+    """Makes producers of one client, and closes them."""
+    made = []
+
+    def make(*arguments, **settings):
+        made.append(request.param(*arguments, **settings))
+        return made[-1]
+
+    yield make
+    for client in made:
+        try:
+            client.close()
+        except Exception:  # noqa: BLE001 a fenced producer may say so again
+            pass
+
+
+def test_what_is_committed_is_read_and_what_is_aborted_is_not(make_broker, transactional):
+    broker = make_broker()
+    create(broker, "out")
+    client = transactional(broker.address, "c")
+    for round_number in range(6):
+        client.begin()
+        for number in range(5):
+            client.send("out", f"{round_number}-{number}", number % 3)
+        (client.abort if round_number % 2 else client.commit)()
+    wait_for_markers(broker, "c", "CompleteAbort")
+    assert sorted(read(broker, "out")) == sorted(f"{r}-{n}" for r in (0, 2, 4) for n in range(5))
+    assert len(read(broker, "out", "read_uncommitted")) == 30
+
+
+def test_a_twin_fences_the_older_producer(make_broker, transactional):
+    broker = make_broker()
+    create(broker, "out")
+    old = transactional(broker.address, "twin")
+    old.begin()
+    old.send("out", "old")
+    new = transactional(broker.address, "twin")
+    with pytest.raises(ERRORS):
+        old.commit()
+    new.begin()
+    new.send("out", "new")
+    new.commit()
+    wait_for_markers(broker, "twin")
+    assert read(broker, "out") == ["new"]
+
+
+def test_a_late_transaction_is_aborted(make_broker, transactional):
+    """Readers go on when the producer of an open transaction is gone."""
+    broker = make_broker()
+    create(broker, "out", partitions=1)
+    late = transactional(broker.address, "late", timeout_ms=2000)
+    late.begin()
+    late.send("out", "late")
+    plain = confluent_kafka.Producer({"bootstrap.servers": broker.address})
+    plain.produce("out", "behind", partition=0)
+    plain.flush(60)
+    assert read(broker, "out", count=1) == ["behind"]
+    with pytest.raises(ERRORS):
+        late.commit()
+
+
+def test_offsets_count_with_the_transaction(make_broker, transactional):
+    broker = make_broker()
+    create(broker, "in", "out", partitions=1)
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": "copy", "enable.auto.commit": False})
+    client = transactional(broker.address, "offsets")
+
+    def committed():
+        return consumer.committed([confluent_kafka.TopicPartition("in", 0)], timeout=60)[0].offset
+
+    for offset, commits in ((3, False), (5, True), (7, False)):
+        client.begin()
+        client.send("out", str(offset))
+        client.add_offset("copy", "in", offset)
+        (client.commit if commits else client.abort)()
+        assert committed() == (5 if offset > 3 else confluent_kafka.OFFSET_INVALID)
+    consumer.close()
+    assert read(broker, "out") == ["5"]
+
+
+def test_transactions_survive_the_kill_of_the_broker(make_broker_on, tmp_path):
+    broker = make_broker_on(tmp_path / "data")
+    create(broker, "out")
+    client = producer(broker, "kept")
+    client.begin_transaction()
+    client.produce("out", "before", partition=0)
+    client.flush(60)
+    broker.kill()
+    broker.start()
+    client.produce("out", "after", partition=1)
+    client.commit_transaction(60)
+    wait_for_markers(broker, "kept")
+    assert sorted(read(broker, "out")) == ["after", "before"]
+
+
+def test_the_commands_of_the_page_run(broker, tmp_path):
+    done = run("transactions", tmp_path, broker.address, tmp_path, "Docs/transactions.md")
+    assert "5003" in done.stdout.split() and "CompleteCommit" in done.stdout
+    assert "no transaction hangs" in done.stderr
+
+
+def test_an_open_transaction_is_described_and_aborted_by_hand(broker):
+    create(broker, "out", partitions=1)
+    late = producer(broker, "gone")
+    late.begin_transaction()
+    late.produce("out", "x", partition=0)
+    late.flush(60)
+    described = martlet(broker, "transaction", "describe", "gone")
+    assert "Ongoing" in described and "out-0" in described
+    assert "gone" in martlet(broker, "transaction", "list", "--state", "ongoing")
+    assert "out-0" not in martlet(broker, "transaction", "find-hanging", "--older-than", "0s"), "its coordinator knows of it"
+    martlet(broker, "transaction", "abort", "gone")
+    wait_for_markers(broker, "gone", "CompleteAbort")
+    with pytest.raises(confluent_kafka.KafkaException):
+        late.commit_transaction(10)
+
+
+def produce_without_a_coordinator(broker, topic):
+    """Opens a transaction in partition 0 that no coordinator knows of, with a record of an hour ago."""
+    batch = DefaultRecordBatchBuilder(2, 0, True, 4711, 0, 0, 1 << 16)
+    batch.append(0, int(time.time() - 3600) * 1000, None, b"hangs", [])
+    records = bytes(batch.build())
+    body = struct.pack(">h5s", 5, b"ghost") + struct.pack(">hi", -1, 10000) + struct.pack(">i", 1)
+    body += struct.pack(">h", len(topic)) + topic.encode() + struct.pack(">iii", 1, 0, len(records)) + records
+    client = RawClient(broker.address)
+    client.request(0, 7, body)
+    response = client.response()
+    assert struct.unpack_from(">h", response, 4 + 2 + len(topic) + 4 + 4)[0] == 0, response
+
+
+def test_a_hanging_transaction_is_reported_found_and_ended(make_broker):
+    broker = make_broker("transaction.partition.verification.enable=false")
+    create(broker, "out", partitions=1)
+    produce_without_a_coordinator(broker, "out")
+    plain = confluent_kafka.Producer({"bootstrap.servers": broker.address})
+    plain.produce("out", "behind", partition=0)
+    plain.flush(60)
+    assert read(broker, "out") == []
+    assert figures(broker)["martlet_late_transactions"] == 1
+    health = subprocess.run([BINARY, "cluster", "health", "-b", broker.address], capture_output=True, text=True)
+    assert "1 partition with a hanging transaction" in health.stdout + health.stderr
+    found = json.loads(martlet(broker, "transaction", "find-hanging", "-o", "json"))
+    assert [(entry["partition"], entry["producerId"], entry["startOffset"]) for entry in found] == [("out-0", 4711, 0)]
+    martlet(broker, "transaction", "abort", "--partition", "out:0", "--start", "0")
+    assert read(broker, "out") == ["behind"]
+
+
+def test_a_file_is_written_whole_or_not_at_all(broker, tmp_path):
+    create(broker, "out", partitions=1)
+    lines = tmp_path / "lines"
+    lines.write_text("0:a\n0:b\n7:c\n")
+    # The third record is for a partition that does not exist.
+    lines.write_text('{"value":"a"}\n{"value":"b"}\n{"value":"c","partition":7}\n')
+    done = subprocess.run(
+        [BINARY, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", "-b", broker.address],
+        capture_output=True, text=True)
+    assert done.returncode == 1 and "no partition 7" in done.stderr and "0 records stored" in done.stderr
+    assert read(broker, "out") == []
+    lines.write_text('{"value":"a"}\n{"value":"b"}\n')
+    subprocess.run(
+        [BINARY, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", "-b", broker.address,
+         "-X", "transaction.timeout.ms=120000"], check=True)
+    wait_for_markers(broker, "i")
+    assert read(broker, "out") == ["a", "b"]
+    assert json.loads(martlet(broker, "transaction", "describe", "i", "-o", "json"))[0]["timeoutMs"] == 120_000
+
+
+@pytest.mark.release
+def test_a_loop_that_is_killed_copies_each_record_once(make_broker):
+    """Several members read, write and commit in transactions, and are killed at random, for LOOP_SECONDS."""
+    broker = make_broker()
+    create(broker, "in", "out", partitions=4)
+    plain = confluent_kafka.Producer({"bootstrap.servers": broker.address, "enable.idempotence": True})
+    count = 0
+
+    def begin(number):
+        return subprocess.Popen([sys.executable, COPIER, broker.address, f"copier-{number}"])
+
+    members = [begin(number) for number in range(3)]
+    chance = random.Random(24)
+    end = time.monotonic() + int(os.environ.get("LOOP_SECONDS", 180 if FULL else 20))
+    try:
+        while time.monotonic() < end:
+            for number in range(count, count := count + 300):
+                plain.produce("in", str(number), partition=number % 4)
+            plain.flush(30)
+            time.sleep(chance.uniform(0.5, 2))
+            for victim in chance.sample(range(3), chance.choice((1, 1, 2))):
+                members[victim].send_signal(signal.SIGKILL)
+                members[victim].wait(10)
+                members[victim] = begin(victim)
+        until(lambda: len(read(broker, "out")) >= count, 180, "the copies are not complete")
+        assert sorted(int(value) for value in read(broker, "out")) == list(range(count))
+    finally:
+        for member in members:
+            member.kill()
+            member.wait(10)

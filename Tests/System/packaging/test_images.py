@@ -1,0 +1,166 @@
+"""The container images: what Debian's tools say of them, and nodes that are started as in a container."""
+import fcntl
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+import yaml
+from debian import PACKAGES, inside, package
+from harness import FULL, ROOT, SUPPORT, free_port, run_as_root, until
+from tls_fixtures import certificates, make_secured  # noqa: F401
+
+pytestmark = pytest.mark.production_build
+
+
+def image(name):
+    """The archive of an image of the present package, which is made if it is missing."""
+    with open(PACKAGES / "images.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        newest = package().stat().st_mtime
+        found = [each for each in PACKAGES.glob(f"{name}-[0-9]*.tar") if each.stat().st_mtime >= newest]
+        if not found:
+            done = subprocess.run([str(ROOT / "Tools/Package/images")], capture_output=True, text=True)
+            if done.returncode == 75:
+                pytest.skip(f"no image can be made here: {done.stderr.strip().splitlines()[-1]}")
+            assert done.returncode == 0, done.stderr
+            found = list(PACKAGES.glob(f"{name}-[0-9]*.tar"))
+    return found[0]
+
+
+def config(*arguments):
+    done = subprocess.run(["skopeo", "inspect", "--config", *map(str, arguments)], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)["config"]
+
+
+def unpack(archive, folder):
+    """The root folder of an image, unpacked by umoci."""
+    layout = folder / "layout"
+    layout.mkdir()
+    subprocess.run(["tar", "--extract", f"--file={archive}", f"--directory={layout}"], check=True)
+    tag = json.loads((layout / "index.json").read_text())["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
+    subprocess.run(["umoci", "unpack", "--image", f"{layout}:{tag}", str(folder / "bundle")], check=True, capture_output=True)
+    return folder / "bundle/rootfs", tag
+
+
+@pytest.mark.skipif(not FULL, reason="makes both images a second time: set MARTLET_FULL=1")
+def test_the_same_package_gives_the_same_images():
+    names = ("martlet-image", "martlet-kafka-image")
+
+    def digests():
+        return [hashlib.sha256(image(name).read_bytes()).hexdigest() for name in names]
+
+    first = digests()
+    for name in names:
+        image(name).unlink()
+    # Another user has other habits.
+    before = os.umask(0o077)
+    try:
+        assert digests() == first
+    finally:
+        os.umask(before)
+
+
+def test_the_small_image_serves_without_a_shell(tmp_path):
+    run_as_root("unshare", "--mount", "true")
+    archive = image("martlet-image")
+    root, tag = unpack(archive, tmp_path)
+    as_docker, as_oci = config(f"docker-archive:{archive}"), config(f"oci-archive:{archive}:{tag}")
+    assert as_docker == as_oci and as_oci["User"] == "1000" and as_oci["StopSignal"] == "SIGTERM"
+    assert not list(root.glob("usr/bin/*sh")) and not (root / "bin").exists()
+
+    for folder in ("proc", "dev"):
+        (root / folder).mkdir(exist_ok=True)
+    variables = {"KAFKA_LISTENERS": f"PLAINTEXT://:{free_port()}", "MARTLET_ADMIN_LISTENER": f"http://127.0.0.1:{free_port()}"}
+    node = subprocess.Popen(inside(root, *as_oci["Entrypoint"], *as_oci["Cmd"], user="1000:0"), env=variables)
+    try:
+        health = inside(root, "/usr/bin/martlet", "cluster", "health", "--node", user="1000:0")
+        until(lambda: node.poll() is not None or subprocess.run(health, env=variables, capture_output=True).returncode == 0)
+        assert (root / "var/lib/martlet/data/meta.properties").exists()
+        node.terminate()
+        assert node.wait(timeout=60) == 0
+    finally:
+        node.kill()
+
+
+@pytest.mark.parametrize("name", ["martlet-image", "martlet-kafka-image"])
+def test_an_image_can_ask_an_issuer_and_trusts_whom_the_system_trusts(name, tmp_path, make_secured, certificates):  # noqa: F811
+    run_as_root("unshare", "--mount", "true")
+    root, _ = unpack(image(name), tmp_path)
+    for folder in ("proc", "dev"):
+        (root / folder).mkdir(exist_ok=True)
+
+    def topics(address, *properties):
+        flags = [flag for each in properties for flag in ("-X", each)]
+        return subprocess.run(
+            inside(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True, text=True,
+            env={"HOME": "/tmp"}, timeout=60)
+
+    # Nobody listens at the issuer: libcurl says so, which shows that it is there with all that it needs.
+    guarded = make_secured()
+    # The image of a container without an engine has no /etc/hosts.
+    secure = guarded.secure.replace("localhost", "127.0.0.1")
+    issuer = f"http://127.0.0.1:{free_port()}/token"
+    done = topics(
+        guarded.address, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
+        f"sasl.oauthbearer.token.endpoint.url={issuer}", "sasl.oauthbearer.client.id=a", "sasl.oauthbearer.client.secret=b")
+    assert done.returncode == 4 and "there is no token" in done.stderr and "is not installed" not in done.stderr, done
+    # The authorities of Debian, and one more.
+    bundle = root / "etc/ssl/certs/ca-certificates.crt"
+    assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
+    done = topics(secure, "security.protocol=SSL")
+    assert done.returncode == 5 and "the certificate of the peer is refused" in done.stderr, done
+    own = (certificates / "ca.pem").read_text()
+    if name == "martlet-image":
+        bundle.write_text(bundle.read_text() + own)
+    else:
+        (root / "usr/local/share/ca-certificates/own.crt").write_text(own)
+        subprocess.run(inside(root, "/usr/sbin/update-ca-certificates"), check=True, capture_output=True)
+    done = topics(secure, "security.protocol=SSL")
+    assert done.returncode == 0, done
+
+
+def test_the_image_for_compose_files_starts_one_node_and_three(tmp_path):
+    run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
+    root, _ = unpack(image("martlet-kafka-image"), tmp_path)
+    for count in (1, 3):
+        folder = tmp_path / f"nodes-{count}"
+        folder.mkdir()
+        done = subprocess.run(
+            [sys.executable, str(SUPPORT / "image_nodes.py"), str(root), str(count), str(folder)],
+            capture_output=True, text=True, timeout=600)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+
+def compose(name, file, folder):
+    """Brings up the services of a file on an image, and ends them."""
+    run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
+    root, _ = unpack(image(name), folder)
+    for made in (root / "proc", root / "dev", folder / "services"):
+        made.mkdir(exist_ok=True)
+    done = subprocess.run(
+        [sys.executable, SUPPORT / "compose_nodes.py", root, file, folder / "services"],
+        capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("file", sorted(path.stem for path in (SUPPORT / "compose").glob("*.yaml")))
+def test_compose_files_as_people_have_them_come_up_with_their_topics(file, tmp_path):
+    compose("martlet-kafka-image", SUPPORT / f"compose/{file}.yaml", tmp_path)
+
+
+def test_the_compose_file_of_the_manual_gives_a_cluster_of_three(tmp_path):
+    """One more service makes a topic when the nodes are healthy. By their settings it needs all three, and its record two."""
+    content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (ROOT / "Docs/install.md").read_text(), re.S)[1])
+    nodes = list(content["services"])
+    content["services"]["init"] = {
+        "image": "martlet", "command": "topic create orders -b node1:19092",
+        "depends_on": {node: {"condition": "service_healthy"} for node in nodes}}
+    content["x-test"] = {"brokers": "node3:19092", "topics": ["orders"]}
+    (tmp_path / "compose.yaml").write_text(yaml.safe_dump(content, sort_keys=False))
+    compose("martlet-image", tmp_path / "compose.yaml", tmp_path)
+    assert [node for node in nodes if (tmp_path / f"services/{node}/data/data/orders-0").is_dir()] == ["node1", "node2", "node3"]

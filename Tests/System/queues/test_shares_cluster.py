@@ -1,0 +1,99 @@
+"""A share group whose records and stored states are on different brokers, when one of these dies."""
+import subprocess
+import sys
+import threading
+
+import pytest
+from chaos_cluster import Cluster
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+from harness import BINARY, SUPPORT, until
+from share_groups import NO_TIMEOUTS, SETTINGS
+from shares_cluster_fixtures import leader
+
+
+def martlet(cluster, *words, check=True):
+    done = subprocess.run([str(BINARY), *words, "-b", cluster.servers], capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0 or not check, done.stdout + done.stderr
+    return done
+
+
+@pytest.fixture
+def cluster(tmp_path, request):
+    """Three brokers: one leads the topic `jobs`, another one has the states of its groups."""
+    made = Cluster(tmp_path, has_links=False)
+    settings = [*SETTINGS, "share.coordinator.state.topic.num.partitions=1", *getattr(request, "param", ())]
+    for node in made.nodes:
+        node.settings |= dict(setting.split("=") for setting in settings)
+    made.start()
+    made.make("first", 1)
+    # The first worker of the cluster makes the topic of the states.
+    martlet(made, "work", "first", "-g", "first", "--idle", "1s")
+    states = leader(made, "__share_group_state").number
+    others = [node.number for node in made.nodes if node.number != states]
+    admin = AdminClient({"bootstrap.servers": made.servers})
+    topic = NewTopic("jobs", 1, replica_assignment=[[*others, states]], config={"min.insync.replicas": "2"})
+    admin.create_topics([topic])["jobs"].result(timeout=30)
+    made.settle()
+    yield made
+    made.end()
+
+
+class Worker:
+    """`martlet work`, with the records that it has printed."""
+
+    def __init__(self, cluster):
+        self.process = subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", cluster.servers],
+                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.records = []
+        self.thread = threading.Thread(target=lambda: self.records.extend(int(line) for line in self.process.stdout))
+        self.thread.start()
+
+    def end(self):
+        self.process.terminate()
+        errors = self.process.stderr.read()
+        self.thread.join(60)
+        assert self.process.wait(60) == 0, errors
+        return self.records
+
+
+def lag(cluster):
+    found = martlet(cluster, "group", "describe", "workers", "--sample", "0", "--no-headers", check=False).stdout.split()
+    return found[5] if len(found) > 5 else None
+
+
+@pytest.mark.parametrize("topic", ["__share_group_state", "jobs"])
+def test_no_record_is_lost_when_a_broker_dies_under_load(cluster, topic):
+    workers = [Worker(cluster) for _ in range(3)]
+    producer = Producer({"bootstrap.servers": cluster.servers, "acks": "all", "enable.idempotence": True, "log_level": 0})
+    victim = leader(cluster, topic)
+    errors = []
+    for number in range(3000):
+        producer.produce("jobs", str(number), on_delivery=lambda error, _: errors.append(error) if error else None)
+        producer.poll(0.001)
+        if number == 1000:
+            victim.kill()
+    assert producer.flush(60) == 0 and not errors, errors[:3]
+    until(lambda: lag(cluster) == "0", what="the workers are not done")
+    done = [record for worker in workers for record in worker.end()]
+    assert sorted(set(done)) == list(range(3000))
+
+
+@pytest.mark.parametrize("cluster", [NO_TIMEOUTS], indirect=True)
+def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(cluster):
+    martlet(cluster, "group", "set", "workers", "share.auto.offset.reset=earliest")
+    producer = Producer({"bootstrap.servers": cluster.servers, "acks": "all"})
+    for number in range(10):
+        producer.produce("jobs", str(number))
+    assert producer.flush(60) == 0
+    script = SUPPORT / "share_groups.py"
+    holder = subprocess.Popen([sys.executable, str(script), cluster.servers, "workers", "jobs"], stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+    assert len(holder.stdout.readline().split()) == 10
+    worker = Worker(cluster)
+    until(lambda: len(martlet(cluster, "group", "members", "workers", "--no-headers").stdout.splitlines()) == 2)
+    leader(cluster, "jobs").kill()
+    until(lambda: lag(cluster) == "0")
+    holder.kill()
+    holder.wait(30)
+    assert sorted(worker.end()) == list(range(10))

@@ -1,0 +1,146 @@
+"""The program under test, port allocation, and broker processes."""
+import itertools
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+import time
+
+import pytest
+
+# A shell starts what runs in its background without the interrupt, and children inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+SUPPORT = ROOT / "Tests/System/support"
+PRODUCTION_BINARY = ROOT / ".build/release/martlet"
+BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", PRODUCTION_BINARY)).absolute()
+IS_PRODUCTION_BUILD = os.environ.get("MARTLET_TEST_LEVEL") == "release" or BINARY.resolve() == PRODUCTION_BINARY.resolve()
+FULL = os.environ.get("MARTLET_FULL") == "1"
+
+
+def worker_ports(worker, workers):
+    """The ports of one pytest worker. No two workers share one, and all are below the ephemeral range, so no other process takes
+    a port between its selection and its use.
+
+    Odd ports stay free for the controllers of `martlet cluster try`. Any broker may open 15672 for its management API."""
+    return [port for port in range(10_000, 32_000, 2) if port != 15672][worker::workers]
+
+
+PORTS = itertools.cycle(worker_ports(
+    int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))))
+
+
+def until(condition, seconds=120, what="it did not come to that"):
+    """What `condition` answers, as soon as that is something."""
+    deadline = time.monotonic() + seconds
+    while not (found := condition()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"not within {seconds} s: {what}")
+        time.sleep(0.02)
+    return found
+
+
+def free_port() -> int:
+    for port in PORTS:
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+                return port
+            except OSError:
+                continue
+
+
+def run_as_root(*words):
+    """Runs a command that changes the machine, such as `mount`. Skips the test where that is not allowed: a user lacks the
+    right, and so may root in a container."""
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True)
+    if done.returncode != 0:
+        pytest.skip(f"`{words[0]}` is not allowed here: {done.stderr.strip().splitlines()[0]}")
+
+
+def pause(process: subprocess.Popen):
+    """Halts a child; answers when the last of its threads stands still, which a busy machine takes its time for."""
+    process.send_signal(signal.SIGSTOP)
+    # One that has ended is told of, too, and left for others to reap.
+    found = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+    assert found.si_code == os.CLD_STOPPED, f"it has ended: {found}"
+
+
+def takes_signals(process: subprocess.Popen) -> bool:
+    """Whether SIGTERM asks a child to stop; until it does, it ends it. The handler of SIGHUP is the last that a broker sets."""
+    for line in pathlib.Path(f"/proc/{process.pid}/status").read_text().splitlines():
+        if line.startswith("SigCgt:"):
+            return bool(int(line.split()[1], 16) >> signal.SIGHUP - 1 & 1)
+    raise LookupError("SigCgt")
+
+
+def go_on(process: subprocess.Popen):
+    process.send_signal(signal.SIGCONT)
+
+
+class Broker:
+    """One broker process on a data folder of its own."""
+
+    def __init__(self, folder: pathlib.Path, settings=(), environment=None):
+        self.folder = folder
+        self.port = free_port()
+        self.address = f"127.0.0.1:{self.port}"
+        self.settings = list(settings)
+        # Two event loops on small machines, too: what they tell each other is tested everywhere.
+        self.environment = {"MARTLET_THREADS": "2", **os.environ, **(environment or {})}
+        self.process = None
+        self.log = folder.parent / "broker.log"
+
+    def launch(self):
+        """Starts the process, and does not wait for it."""
+        arguments = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{self.address}",
+                     "--set", f"log.dirs={self.folder}"]
+        for setting in self.settings:
+            arguments += ["--set", setting]
+        self.process = subprocess.Popen(
+            arguments, stderr=open(self.log, "ab"), stdin=subprocess.DEVNULL, env=self.environment)
+
+    def start(self):
+        self.launch()
+        deadline = time.monotonic() + 30
+        while time.monotonic() < deadline:
+            assert self.process.poll() is None, self.log.read_text()
+            try:
+                socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
+            except OSError:
+                time.sleep(0.005)
+                continue
+            until(self.has_all_listeners, 30, "the broker has not opened all its listeners")
+            return self
+        raise TimeoutError("the broker does not listen")
+
+    def has_all_listeners(self):
+        """It opens one after the other. A connection to find that out would count in its metrics and logs."""
+        named = [setting for setting in self.settings if setting.startswith("listeners=")]
+        wanted = [int(port) for port in re.findall(r":([1-9]\d*)(?:,|$)", named[-1])] if named else []
+        if len(wanted) < 2:
+            return True
+        rows = [line.split() for table in pathlib.Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
+        found = [int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A"]
+        return all(port in found for port in wanted)
+
+    def stop(self):
+        self.process.send_signal(signal.SIGTERM)
+        assert self.process.wait(timeout=60) == 0, self.log.read_text()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait(timeout=30)
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def resident_kib(self, field="VmRSS") -> int:
+        """The memory of the process; with VmHWM the most that it has had."""
+        for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines():
+            if line.startswith(f"{field}:"):
+                return int(line.split()[1])
+        raise LookupError(field)

@@ -1,0 +1,14 @@
+"""The recorded data of a real Apache Kafka, unpacked; Tests/Support/RecordedData/README.md lists the files."""
+import pathlib
+import subprocess
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+FOLDER = ROOT / ".build/recorded"
+subprocess.run([ROOT / "Tests/Support/RecordedData/unpack"], check=True)
+
+
+def unpack(archive: str, folder: pathlib.Path) -> pathlib.Path:
+    """Unpacks an archive, such as `data-clean`, below `folder`. Returns the path of the one folder in it."""
+    before = set(folder.iterdir())
+    subprocess.run(["tar", "-xf", FOLDER / f"{archive}.tar", "-C", folder], check=True)
+    return (set(folder.iterdir()) - before).pop()

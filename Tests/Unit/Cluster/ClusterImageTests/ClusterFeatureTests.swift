@@ -1,0 +1,95 @@
+// Tests which nodes block a feature, based on their registrations and on what is known about nodes without
+// `martlet.version`.
+
+import Basics
+import ClusterImage
+import KafkaProtocol
+import Testing
+
+@Suite struct ClusterFeatureTests {
+    /// An image with brokers and controllers by id. Those with nil have no `martlet.version`.
+    private func image(_ brokers: [Int32: Int16?], controllers: [Int32: Int16?] = [:], fenced: Set<Int32> = [])
+        -> ClusterImage
+    {
+        var image = ClusterImage(clusterId: "c")
+        for (id, level) in brokers.sorted(by: { $0.key < $1.key }) {
+            let record = RegisterBrokerRecord {
+                $0.brokerId = id
+                $0.fenced = fenced.contains(id)
+                $0.features =
+                    level.map { [RegisterBrokerRecord.BrokerFeature(name: ClusterFeature.levelName, levels: 0...$0)] }
+                    ?? []
+            }
+            image.replay(.registerBroker(record), at: image.endOffset)
+        }
+        for (id, level) in controllers.sorted(by: { $0.key < $1.key }) {
+            let record = RegisterControllerRecord {
+                $0.controllerId = id
+                $0.features =
+                    level.map {
+                        [RegisterControllerRecord.ControllerFeature(name: ClusterFeature.levelName, levels: 0...$0)]
+                    } ?? []
+            }
+            image.replay(.registerController(record), at: image.endOffset)
+        }
+        return image
+    }
+
+    private func gaps(
+        _ image: ClusterImage, voters: Set<Int32> = [], _ software: [Int32: UnversionedSoftware] = [:]
+    ) -> FeatureGaps {
+        FeatureGaps(
+            image, voters: Set(voters.map { NodeId($0) }), local: NodeId(1),
+            software: Dictionary(uniqueKeysWithValues: software.map { (NodeId($0.key), $0.value) }))
+    }
+
+    @Test func `all features are available on an up-to-date cluster, even with nodes down`() {
+        let nodes: [Int32: Int16?] = [1: 4, 2: 4, 3: 4]
+        let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
+        #expect(found == FeatureGaps())
+    }
+
+    @Test(arguments: [true, false])
+    func `an older node blocks the features it lacks, even while down`(isFenced: Bool) {
+        let found = gaps(
+            image([1: 1, 2: 1, 3: nil], fenced: isFenced ? [3] : []), voters: [1, 2, 3], [3: .olderMartlet])
+        #expect(found[.transactions]?.older == [NodeId(3)] && found[.shareGroups]?.older == [NodeId(3)])
+        #expect(found[.groupSettings]?.isCertain == true)
+        #expect(found[.topicSettings] == nil, "every release keeps and obeys it")
+        #expect(found[.transactions]?.enablingCondition == "node 3 is upgraded")
+    }
+
+    @Test func `a feature is blocked by nodes below its level`() {
+        let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
+        let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
+        let found = gaps(image([1: 4, 2: 1]))
+        #expect(found.certain.map(\.feature) == [.delaysAndIds] + level3 + level4)
+        #expect(found[.delaysAndIds]?.enablingCondition == "node 2 is upgraded")
+        #expect(gaps(image([1: 4, 2: 2])).certain.map(\.feature) == level3 + level4)
+        #expect(gaps(image([1: 4, 2: 3])).certain.map(\.feature) == level4)
+    }
+
+    @Test func `Apache Kafka voters block only features stored as settings`() {
+        let mixed = image([1: 1, 2: nil], controllers: [1: 1, 7: nil])
+        let found = gaps(mixed, voters: [1, 2, 7], [2: .kafka, 7: .kafka])
+        #expect(found[.transactions] == nil && found[.shareGroups] == nil)
+        for feature in [ClusterFeature.topicSettings, .groupSettings] {
+            #expect(found[feature]?.kafkaVoters == [NodeId(2), NodeId(7)])
+            #expect(found[feature]?.enablingCondition == "nodes 2, 7 of Apache Kafka vote no more")
+        }
+        let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
+        #expect(
+            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
+                && withoutVotes[.delaysAndIds]?.kafkaBrokers == [NodeId(2)])
+    }
+
+    @Test func `an unprobed node makes clients wait, but an unreachable node does not`() {
+        let mixed = image([1: 1, 2: nil])
+        #expect(gaps(mixed)[.transactions]?.unknown == [NodeId(2)])
+        #expect(gaps(mixed)[.transactions]?.isCertain == false)
+        #expect(gaps(image([1: 1, 2: nil], fenced: [2]))[.transactions] == nil)
+        #expect(gaps(mixed, [2: .unreachable])[.transactions] == nil)
+        // A voter may forget a setting when it comes back.
+        #expect(gaps(mixed, voters: [1, 2], [2: .unreachable])[.topicSettings]?.unknown == [NodeId(2)])
+    }
+}

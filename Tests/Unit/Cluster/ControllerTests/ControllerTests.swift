@@ -1,0 +1,494 @@
+// Tests the controller's topic and configuration logic without a broker.
+
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import KafkaProtocol
+import Testing
+
+/// A controller that replays its records immediately.
+private struct World {
+    var controller: Controller
+
+    init(brokers: Int32 = 1, _ settings: [String: String] = [:]) throws {
+        let values = settings.sorted { $0.key < $1.key }.map {
+            ConfiguredValue(key: $0.key, value: $0.value, origin: .flag)
+        }
+        controller = Controller(
+            image: ClusterImage(clusterId: "c"), node: try NodeConfiguration(values), seed: 1)
+        for id in 1...brokers {
+            let broker = BrokerDescription(
+                id: NodeId(id), incarnation: .zero, endpoints: [], rack: nil,
+                directories: [Uuid(high: 1, low: UInt64(id))])
+            commit(controller.register(broker, epoch: controller.image.endOffset))
+            commit(controller.unfence(NodeId(id)))
+        }
+    }
+
+    mutating func commit(_ records: [VersionedRecord]) {
+        for record in records { controller.replay(record.record, at: controller.image.endOffset) }
+    }
+
+    mutating func create(
+        _ name: String, partitions: Int32 = 1, factor: Int16 = 1, _ configs: [String: String?] = [:],
+        assignments: [[Int32]] = [], dryRun: Bool = false
+    ) -> CreateTopicsResponse.CreatableTopicResult {
+        let decision = controller.createTopics(
+            CreateTopicsRequest {
+                $0.validateOnly = dryRun
+                $0.topics = [
+                    CreateTopicsRequest.CreatableTopic {
+                        $0.name = name
+                        $0.numPartitions = partitions
+                        $0.replicationFactor = factor
+                        $0.configs = configs.sorted { $0.key < $1.key }.map { key, value in
+                            CreateTopicsRequest.CreatableTopicConfig {
+                                $0.name = key
+                                $0.value = value
+                            }
+                        }
+                        $0.assignments = assignments.enumerated().map { index, ids in
+                            CreateTopicsRequest.CreatableReplicaAssignment {
+                                $0.partitionIndex = Int32(index)
+                                $0.brokerIds = ids
+                            }
+                        }
+                    }
+                ]
+            })
+        commit(decision.records)
+        return decision.reply.topics[0]
+    }
+
+    mutating func grow(_ name: String, to count: Int32, _ assignments: [[Int32]]? = nil) -> ErrorCode {
+        let decision = controller.createPartitions(
+            CreatePartitionsRequest {
+                $0.topics = [
+                    CreatePartitionsRequest.CreatePartitionsTopic {
+                        $0.name = name
+                        $0.count = count
+                        $0.assignments = assignments?.map { ids in
+                            CreatePartitionsRequest.CreatePartitionsAssignment { $0.brokerIds = ids }
+                        }
+                    }
+                ]
+            })
+        commit(decision.records)
+        return decision.reply.results[0].errorCode
+    }
+
+    mutating func alter(
+        _ type: Int8, _ name: String, _ key: String, _ value: String?,
+        _ operation: ConfigurationChange.Operation? = .set, replacesAll: Bool = false
+    ) -> ResourceResult {
+        let decision = controller.alterConfigurations(
+            [
+                ResourceChange(
+                    type: type, name: name,
+                    changes: [ConfigurationChange(key: key, operation: operation, value: value)],
+                    replacesAll: replacesAll)
+            ], validateOnly: false)
+        commit(decision.records)
+        return decision.reply[0]
+    }
+}
+
+@Suite struct ControllerTests {
+    @Test func `a transaction left open by the previous controller is aborted`() throws {
+        var world = try World()
+        #expect(world.controller.abandonTransaction().isEmpty)
+        world.commit([VersionedRecord(.beginTransaction(BeginTransactionRecord()), version: 0)])
+        world.commit(world.controller.abandonTransaction())
+        #expect(world.create("t").errorCode == .none)
+        #expect(world.controller.image.topic(named: "t") != nil)
+    }
+
+    @Test func `creates a topic with its partitions, settings and leaders`() throws {
+        var world = try World(brokers: 3)
+        let result = world.create("t", partitions: 6, factor: 2, ["retention.ms": "5"])
+        #expect(result.errorCode == .none && result.numPartitions == 6 && result.replicationFactor == 2)
+        #expect(result.configs?.first { $0.name == "retention.ms" }?.configSource == 1)
+        let topic = try #require(world.controller.image.topic(named: "t"))
+        #expect(topic.id == result.topicId && topic.partitions.count == 6)
+        for (_, partition) in topic.sortedPartitions {
+            #expect(Set(partition.replicas).count == 2 && partition.inSync == partition.replicas)
+            #expect(partition.leader == partition.replicas[0])
+        }
+        let leaders = topic.partitions.values.map(\.leader)
+        for id in 1...3 { #expect(leaders.count { $0 == NodeId(Int32(id)) } == 2) }
+        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "5"])
+    }
+
+    @Test func `a dry run changes nothing`() throws {
+        var world = try World()
+        let before = world.controller.image.endOffset
+        #expect(world.create("t", dryRun: true).errorCode == .none)
+        #expect(world.controller.image.endOffset == before)
+    }
+
+    @Test(arguments: [
+        "", ".", "..", "a/b", "a b", "ä", "a:b", String(repeating: "x", count: 250), "bad\u{0}name",
+    ])
+    func `rejects invalid topic names`(name: String) throws {
+        var world = try World()
+        #expect(world.create(name).errorCode == .invalidTopicException)
+    }
+
+    @Test func `accepts the longest name and all legal characters`() throws {
+        var world = try World()
+        #expect(world.create(String(repeating: "x", count: 249)).errorCode == .none)
+        #expect(world.create("aZ09._-").errorCode == .none)
+    }
+
+    @Test func `refuses a name that differs from another in dots and underscores alone`() throws {
+        var world = try World()
+        #expect(world.create("a.b_c").errorCode == .none)
+        let result = world.create("a_b.c")
+        #expect(result.errorCode == .invalidTopicException)
+        #expect(result.errorMessage == "Topic 'a_b.c' collides with existing topic: a.b_c")
+        #expect(world.create("a-b-c").errorCode == .none)
+        #expect(world.create("a.b_c").errorCode == .topicAlreadyExists)
+    }
+
+    @Test func `no topic takes the name of the metadata log`() throws {
+        var world = try World()
+        #expect(world.create("__cluster_metadata").errorCode == .invalidRequest)
+        #expect(world.create("__cluster_metadat").errorCode == .none)
+    }
+
+    @Test func `refuses impossible counts and assignments`() throws {
+        var world = try World(brokers: 2)
+        #expect(world.create("t", partitions: 0).errorCode == .invalidPartitions)
+        #expect(world.create("t", partitions: -3).errorCode == .invalidPartitions)
+        #expect(world.create("t", factor: 0).errorCode == .invalidReplicationFactor)
+        #expect(world.create("t", factor: 3).errorCode == .invalidReplicationFactor)
+        func manual(_ assignments: [[Int32]]) -> ErrorCode {
+            world.create("t", partitions: -1, factor: -1, assignments: assignments).errorCode
+        }
+        #expect(manual([[1, 2], [1]]) == .invalidReplicaAssignment)
+        #expect(manual([[1, 1]]) == .invalidReplicaAssignment)
+        #expect(manual([[9]]) == .invalidReplicaAssignment)
+        #expect(manual([[]]) == .invalidReplicaAssignment)
+        #expect(world.create("t", partitions: 2, factor: -1, assignments: [[1], [2]]).errorCode == .invalidRequest)
+        #expect(manual([[2], [1]]) == .none)
+        #expect(world.controller.image.topic(named: "t")?.partitions[0]?.leader == NodeId(2))
+    }
+
+    @Test func `a request for more than ten thousand partitions is refused as a whole`() throws {
+        var cluster = try ReplicatedCluster()
+        func create(_ counts: [String: Int32]) -> Decision<CreateTopicsResponse> {
+            cluster.controller.createTopics(
+                CreateTopicsRequest {
+                    $0.topics = counts.sorted { $0.key < $1.key }.map { name, count in
+                        CreateTopicsRequest.CreatableTopic {
+                            $0.name = name
+                            $0.numPartitions = count
+                            $0.replicationFactor = 1
+                        }
+                    }
+                })
+        }
+        let refused = create(["a": 9999, "b": 1, "c": 1])
+        #expect(
+            refused.records.isEmpty
+                && refused.reply.topics.map(\.errorCode) == Array(repeating: .policyViolation, count: 3))
+        #expect(refused.reply.topics.last?.errorMessage == "Excessively large number of partitions per request.")
+        let made = create(["a": 9999, "b": 1])
+        #expect(made.reply.topics.map(\.errorCode) == [.none, .none])
+        cluster.commit(made.records)
+        func grow(_ counts: [String: Int32]) -> [ErrorCode] {
+            let decision = cluster.controller.createPartitions(
+                CreatePartitionsRequest {
+                    $0.topics = counts.sorted { $0.key < $1.key }.map { name, count in
+                        CreatePartitionsRequest.CreatePartitionsTopic {
+                            $0.name = name
+                            $0.count = count
+                            $0.assignments = nil
+                        }
+                    }
+                })
+            return decision.reply.results.map(\.errorCode)
+        }
+        #expect(grow(["a": 19_999, "b": 2]) == [.policyViolation, .policyViolation])
+        #expect(grow(["a": 19_998, "b": 2, "nosuch": .max]) == [.none, .none, .unknownTopicOrPartition])
+    }
+
+    @Test func `a fully cordoned broker keeps its replicas and gets no new ones`() throws {
+        var cluster = try ReplicatedCluster()
+        try cluster.create([[3, 1]])
+        let all = try #require(cluster.controller.image.brokers[NodeId(3)]?.directories)
+        cluster.commit(cluster.controller.directoriesCordoned(all, of: NodeId(3)))
+        let reason = "The manual partition assignment includes broker 3, but all its log directories are cordoned."
+        let created = cluster.controller.createTopics(
+            CreateTopicsRequest {
+                let here = CreateTopicsRequest.CreatableReplicaAssignment { $0.brokerIds = [3] }
+                $0.topics = [
+                    CreateTopicsRequest.CreatableTopic {
+                        $0.name = "u"
+                        $0.numPartitions = -1
+                        $0.replicationFactor = -1
+                        $0.assignments = [here]
+                    }
+                ]
+            })
+        #expect(
+            created.reply.topics[0].errorCode == .invalidReplicaAssignment
+                && created.reply.topics[0].errorMessage == reason)
+        func move(_ topic: String, to replicas: [Int32]) -> String? {
+            let decision = cluster.controller.alterReassignments(
+                AlterPartitionReassignmentsRequest {
+                    let asked = AlterPartitionReassignmentsRequest.ReassignablePartition {
+                        $0.partitionIndex = 0
+                        $0.replicas = replicas
+                    }
+                    $0.topics = [
+                        .init {
+                            $0.name = topic
+                            $0.partitions = [asked]
+                        }
+                    ]
+                })
+            return decision.reply.responses[0].partitions[0].errorMessage
+        }
+        #expect(move("t", to: [3, 2]) == nil)
+        try cluster.create([[1, 2]], named: "u")
+        #expect(move("u", to: [3, 2]) == reason)
+    }
+
+    @Test func `a topic named twice in one request is refused once`() throws {
+        var world = try World()
+        let topic = CreateTopicsRequest.CreatableTopic {
+            $0.name = "t"
+            $0.numPartitions = 1
+            $0.replicationFactor = 1
+        }
+        let decision = world.controller.createTopics(CreateTopicsRequest { $0.topics = [topic, topic] })
+        #expect(decision.reply.topics.map(\.errorCode) == [.invalidRequest])
+        #expect(decision.records.isEmpty)
+    }
+
+    @Test func `grows a topic and never shrinks it`() throws {
+        var world = try World(brokers: 2)
+        _ = world.create("t", partitions: 2, factor: 2)
+        #expect(world.grow("t", to: 2) == .invalidPartitions)
+        let same = world.controller.createPartitions(
+            CreatePartitionsRequest {
+                $0.topics = [
+                    .init {
+                        $0.name = "t"
+                        $0.count = 2
+                    }
+                ]
+            })
+        #expect(same.reply.results[0].errorMessage == "Topic already has 2 partition(s).")
+        #expect(world.grow("t", to: 1) == .invalidPartitions)
+        #expect(world.grow("nosuch", to: 4) == .unknownTopicOrPartition)
+        #expect(world.grow("t", to: 4, [[1, 2]]) == .invalidReplicaAssignment)
+        #expect(world.grow("t", to: 3, [[1, 99]]) == .invalidReplicaAssignment)
+        #expect(world.grow("t", to: 4) == .none)
+        let topic = try #require(world.controller.image.topic(named: "t"))
+        #expect(topic.sortedPartitions.map(\.index) == [0, 1, 2, 3])
+        #expect(topic.partitions.values.allSatisfy { $0.replicas.count == 2 })
+    }
+
+    @Test func `topics that locate data by partition count cannot grow`() throws {
+        var world = try World()
+        _ = world.create("__consumer_offsets", partitions: 2)
+        #expect(world.grow("__consumer_offsets", to: 4) == .invalidRequest)
+    }
+
+    @Test func `deletes by name and by id, with the settings`() throws {
+        var world = try World()
+        let first = world.create("a", ["retention.ms": "5"])
+        _ = world.create("b")
+        let decision = world.controller.deleteTopics(
+            DeleteTopicsRequest {
+                $0.topics = [
+                    DeleteTopicsRequest.DeleteTopicState {
+                        $0.name = nil
+                        $0.topicId = first.topicId
+                    },
+                    DeleteTopicsRequest.DeleteTopicState { $0.name = "nosuch" },
+                    DeleteTopicsRequest.DeleteTopicState {
+                        $0.name = nil
+                        $0.topicId = Uuid(high: 7, low: 7)
+                    },
+                ]
+            })
+        world.commit(decision.records)
+        #expect(decision.reply.responses.map(\.errorCode) == [.none, .unknownTopicOrPartition, .unknownTopicId])
+        #expect(decision.reply.responses[0].name == "a")
+        #expect(world.controller.image.topicIds.keys.sorted() == ["b"])
+        #expect(world.controller.image.configuration(.topic, name: "a").isEmpty)
+        #expect(world.create("a").topicId != first.topicId)
+    }
+
+    @Test func `deletes nothing that is named twice or in two ways`() throws {
+        var world = try World()
+        let ids = Dictionary(uniqueKeysWithValues: ["a", "b", "c", "d", "e"].map { ($0, world.create($0).topicId) })
+        func entry(_ name: String?, _ id: String? = nil) -> DeleteTopicsRequest.DeleteTopicState {
+            DeleteTopicsRequest.DeleteTopicState {
+                $0.name = name
+                $0.topicId = id.flatMap { ids[$0] } ?? .zero
+            }
+        }
+        let entries = [
+            entry("a", "b"), entry("a"), entry(nil), entry("b"), entry("b"), entry(nil, "c"), entry(nil, "c"),
+            entry(nil, "d"),
+            entry("d"),
+        ]
+        let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topics = entries })
+        let codes = decision.reply.responses.map(\.errorCode)
+        #expect(codes == [.invalidRequest, .none] + Array(repeating: .invalidRequest, count: 4))
+        world.commit(decision.records)
+        #expect(world.controller.image.topicIds.keys.sorted() == ["b", "c", "d", "e"])
+        // A duplicated name is ignored, so the ID is the only reference to the topic.
+        let again = world.controller.deleteTopics(
+            DeleteTopicsRequest { $0.topics = [entry("e"), entry("e"), entry(nil, "e")] })
+        #expect(again.reply.responses.map(\.errorCode) == [.invalidRequest, .none] && again.records.count == 1)
+    }
+
+    @Test func `deletes nothing where deletion is switched off`() throws {
+        var world = try World(["delete.topic.enable": "false"])
+        _ = world.create("a")
+        let decision = world.controller.deleteTopics(DeleteTopicsRequest { $0.topicNames = ["a"] })
+        #expect(decision.reply.responses[0].errorCode == .topicDeletionDisabled && decision.records.isEmpty)
+    }
+
+    @Test func `hands out each block of producer ids once`() throws {
+        var world = try World()
+        var firsts: [Int64] = []
+        for _ in 0..<3 {
+            let decision = world.controller.allocateProducerIds(for: NodeId(1), epoch: 1)
+            firsts.append(decision.reply)
+            world.commit(decision.records)
+        }
+        #expect(firsts == [0, 1000, 2000] && world.controller.hasProducerIds)
+        let last = ProducerIdsRecord { $0.nextProducerId = .max - 999 }
+        world.commit([VersionedRecord(.producerIds(last), version: 0)])
+        #expect(!world.controller.hasProducerIds)
+    }
+
+    // MARK: Configurations
+
+    @Test func `rejects invalid settings with Kafka's error messages`() throws {
+        var world = try World()
+        _ = world.create("t")
+        let unknown = world.alter(2, "t", "retention.mss", "1")
+        #expect(unknown.code == .invalidConfig)
+        #expect(unknown.message == "Unknown topic config name: retention.mss, did you mean retention.ms?")
+        #expect(world.alter(2, "nosuch", "a", "b").message == "Unknown topic config name: a")
+        #expect(world.alter(2, "nosuch", "retention.ms", "1").code == .unknownTopicOrPartition)
+        let letter = world.alter(2, "t", "retention.ms", "x")
+        #expect(letter.message == "Invalid value x for configuration retention.ms: Not a number of type LONG")
+        #expect(world.alter(2, "t", "retention.ms", nil).message == "Null value not supported for : retention.ms")
+        #expect(world.alter(2, "t", "retention.ms", "-2").code == .invalidConfig)
+        #expect(world.alter(2, "t", "remote.storage.enable", "true").code == .invalidConfig)
+        #expect(world.alter(2, "t", "retention.ms", "1", nil).code == .unknownServerError)
+        #expect(world.alter(2, "t", "retention.ms", "1", .append).code == .invalidConfig)
+        #expect(world.alter(7, "t", "retention.ms", "1").code == .invalidRequest)
+        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
+    }
+
+    @Test func `rejects invalid combinations of valid values`() throws {
+        var world = try World()
+        let wrong = world.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"])
+        #expect(wrong.errorCode == .invalidConfig)
+        #expect(
+            wrong.errorMessage == "conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)")
+        #expect(world.create("t", ["min.compaction.lag.ms": "2", "max.compaction.lag.ms": "2"]).errorCode == .none)
+        #expect(world.alter(2, "t", "max.compaction.lag.ms", "1").code == .invalidConfig)
+        #expect(world.alter(2, "t", "min.compaction.lag.ms", nil, .delete).code == .none)
+        #expect(world.alter(2, "t", "max.compaction.lag.ms", "1").code == .none)
+        for policy in ["compact,compact", "compcat"] {
+            #expect(world.alter(2, "t", "cleanup.policy", policy).code == .invalidConfig)
+        }
+    }
+
+    @Test func `only dynamic broker settings can be altered`() throws {
+        var world = try World()
+        #expect(world.alter(4, "", "log.cleaner.threads", "2").code == .none)
+        #expect(world.alter(4, "1", "max.connections", "20").code == .none)
+        #expect(world.alter(4, "1", "node.id", "2").code == .invalidRequest)
+        #expect(world.alter(4, "1", "listeners", "PLAINTEXT://:1").code == .invalidRequest)
+        let other = world.alter(4, "2", "max.connections", "20")
+        #expect(other.code == .invalidRequest)
+        #expect(other.message == "Unexpected broker id, expected 1, but received 2")
+        #expect(world.controller.image.configuration(.broker, name: "1") == ["max.connections": "20"])
+    }
+
+    @Test func `per-broker settings cannot be set cluster-wide`() throws {
+        var world = try World()
+        let refused = world.alter(4, "", "cordoned.log.dirs", "*")
+        #expect(refused.code == .invalidRequest)
+        #expect(
+            refused.message
+                == "Cannot update these configs at default cluster level, broker id must be specified: [cordoned.log.dirs]"
+        )
+        for key in ["max.connections", "max.connection.creation.rate", "num.network.threads"] {
+            #expect(world.alter(4, "", key, "20").code == .none, "\(key)")
+        }
+        #expect(world.controller.image.configuration(.broker, name: "")["cordoned.log.dirs"] == nil)
+    }
+
+    @Test func `supports append, subtract and delete operations`() throws {
+        var world = try World()
+        _ = world.create("t")
+        #expect(world.alter(2, "t", "cleanup.policy", "compact", .append).code == .none)
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
+        // Existing items keep their position.
+        #expect(world.alter(2, "t", "cleanup.policy", "delete", .append).code == .none)
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "delete,compact")
+        #expect(world.alter(2, "t", "cleanup.policy", "delete", .subtract).code == .none)
+        #expect(world.controller.image.configuration(.topic, name: "t")["cleanup.policy"] == "compact")
+        #expect(world.alter(2, "t", "cleanup.policy", nil, .delete).code == .none)
+        #expect(world.controller.image.configuration(.topic, name: "t").isEmpty)
+    }
+
+    @Test func `legacy AlterConfigs removes omitted settings`() throws {
+        var world = try World()
+        _ = world.create("t", ["retention.ms": "5", "segment.ms": "6"])
+        #expect(world.alter(2, "t", "retention.ms", "7", replacesAll: true).code == .none)
+        #expect(world.controller.image.configuration(.topic, name: "t") == ["retention.ms": "7"])
+    }
+
+    @Test func `duplicate resources and settings are rejected`() throws {
+        var world = try World()
+        _ = world.create("t")
+        let change = ConfigurationChange(key: "retention.ms", operation: .set, value: "5")
+        let once = ResourceChange(type: 2, name: "t", changes: [change], replacesAll: false)
+        let twice = ResourceChange(type: 2, name: "t", changes: [change, change], replacesAll: false)
+        let resources = world.controller.alterConfigurations([once, once], validateOnly: false)
+        #expect(resources.reply.map(\.code) == [.invalidRequest, .invalidRequest] && resources.records.isEmpty)
+        let keys = world.controller.alterConfigurations([twice], validateOnly: false)
+        #expect(keys.reply.map(\.code) == [.invalidRequest])
+    }
+
+    @Test func `a setting that Apache Kafka drops is rejected while a Kafka controller is a voter`() throws {
+        var world = try World()
+        let kafka = RegisterControllerRecord { $0.controllerId = 7 }
+        world.commit([VersionedRecord(.registerController(kafka), version: 0)])
+        #expect(world.create("before", [:]).errorCode == .none)
+        #expect(world.alter(2, "before", "durability", "fsync").code == .none)
+        func gaps(voters: Set<NodeId>) -> FeatureGaps {
+            FeatureGaps(world.controller.image, voters: voters, local: NodeId(1), software: [NodeId(7): .kafka])
+        }
+        world.controller.featureGaps = gaps(voters: [NodeId(1), NodeId(7)])
+        let reason = "cannot be set until node 7 of Apache Kafka votes no more: not all nodes would keep and obey it."
+        let created = world.create("t", ["durability": "fsync"])
+        #expect(created.errorCode == .invalidConfig && created.errorMessage == "durability \(reason)")
+        for (type, name, key, value) in [
+            (Int8(2), "before", "durability", "page-cache"), (32, "g", "martlet.paused.until.ms", "-1"),
+            (32, "g", "share.release.backoff.mode", "fixed"),
+        ] {
+            let result = world.alter(type, name, key, value)
+            #expect(result.code == .invalidConfig && result.message == "\(key) \(reason)")
+        }
+        // Other settings work, and existing values can be deleted.
+        #expect(world.alter(2, "before", "retention.ms", "1000").code == .none)
+        #expect(world.alter(2, "before", "durability", nil, .delete).code == .none)
+        world.controller.featureGaps = gaps(voters: [NodeId(1)])
+        #expect(world.alter(32, "g", "martlet.paused.until.ms", "-1").code == .none)
+    }
+}

@@ -1,0 +1,212 @@
+import Basics
+import CoordinatorKit
+import Groups
+import KafkaProtocol
+import Testing
+
+@Suite struct OffsetTests {
+    private static let hour: Duration = .seconds(3600)
+
+    // MARK: Commit and fetch
+
+    @Test func `a non-member can commit only to an empty group`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(5) == .none)
+        #expect(
+            coordinator.fetch() == "5" && coordinator.fetch("t", 1) == "-1" && coordinator.fetch(group: "none") == "-1")
+        let one = coordinator.stable()
+        #expect(coordinator.commit(6) == .unknownMemberId)
+        #expect(coordinator.commit(6, member: one, generation: 1) == .none)
+        #expect(coordinator.commit(7, member: one, generation: 0) == .illegalGeneration)
+        #expect(coordinator.fetch() == "6")
+    }
+
+    @Test func `nothing is committed while assignments are under way`() throws {
+        let coordinator = TestCoordinator()
+        let one = try #require(coordinator.joinResponse(coordinator.join(version: 3))?.memberId)
+        #expect(coordinator.commit(1, member: one, generation: 1) == .rebalanceInProgress)
+        _ = coordinator.sync(one, 1, [one: "all"])
+        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+    }
+
+    @Test func `newer clients get a not-found error for an unknown group`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(1, member: "m", generation: 3) == .groupIdNotFound)
+        #expect(coordinator.commit(1, member: "m", generation: 3, version: 8) == .illegalGeneration)
+        #expect(coordinator.log.isEmpty)
+    }
+
+    @Test func `a topic recreated while the group has no coordinator has no offsets`() {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(5) == .none)
+        // The name is the same, and the id is another one.
+        #expect(coordinator.reloaded(TestCoordinator.image(["other", "t"])).fetch() == "-1")
+        #expect(coordinator.reloaded().fetch() == "5")
+    }
+
+    @Test func `offset metadata and commit sizes are limited`() throws {
+        let coordinator = TestCoordinator {
+            $0.maxOffsetMetadataBytes = 4
+            $0.maxRecordBytes = 300
+        }
+        #expect(coordinator.commit(1, metadata: "äöüß") == .none)
+        #expect(coordinator.commit(1, metadata: "äöüßx") == .offsetMetadataTooLarge)
+        #expect(coordinator.commit(1, group: String(repeating: "g", count: 200)) == .invalidCommitOffsetSize)
+    }
+
+    @Test func `an offset is written with the id of its topic, and with the time of an old client`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(1, retention: 500, version: 4) == .none)
+        guard case .offset(let key, let value?) = coordinator.log.last else { throw Unexpected() }
+        #expect(key.topic == "t" && value.topicId == Uuid(high: 1, low: 1))
+        #expect(value.expireTimestamp == value.commitTimestamp + 500)
+    }
+
+    @Test func `an overflowing timestamp is clamped`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(1, retention: .max, version: 4) == .none)
+        guard case .offset(_, let value?) = coordinator.log.last else { throw Unexpected() }
+        #expect(value.expireTimestamp == .max)
+    }
+
+    @Test func `offsets are deleted unless the group reads the topic`() throws {
+        let coordinator = TestCoordinator()
+        let one = coordinator.stable(topics: ["t"])
+        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+        #expect(coordinator.commit(2, topic: "u", member: one, generation: 1) == .none)
+        #expect(coordinator.deleteOffset("t")?.part == .groupSubscribedToTopic)
+        #expect(coordinator.deleteOffset("u")?.part == ErrorCode.none)
+        #expect(coordinator.fetch("t") == "1" && coordinator.fetch("u") == "-1")
+        #expect(coordinator.deleteOffset("t", group: "none")?.whole == .groupIdNotFound)
+        #expect(coordinator.deleteOffset("t", group: "")?.whole == .invalidGroupId)
+    }
+
+    @Test func `offsets of a deleted topic are removed even if its name is reused`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(1) == .none)
+        #expect(coordinator.commit(2, topic: "u") == .none)
+        coordinator.apply(coordinator.core.applyImage(TestCoordinator.image(["u", "t"]), moment: coordinator.moment))
+        #expect(coordinator.fetch("t") == "-1" && coordinator.fetch("u") == "-1")
+        #expect(coordinator.log.suffix(2).allSatisfy { if case .offset(_, nil) = $0 { true } else { false } })
+    }
+
+    // MARK: Transactions
+
+    private static func transactional(_ offset: Int64, topic: String = "t") -> GroupRecord {
+        let key = OffsetCommitKey {
+            $0.group = "g"
+            $0.topic = topic
+        }
+        return .offset(key, OffsetCommitValue { $0.offset = offset })
+    }
+
+    @Test func `a transactional offset becomes visible on commit`() throws {
+        let coordinator = TestCoordinator()
+        coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
+        #expect(coordinator.fetch() == "-1" && coordinator.fetch(stable: true) == "UNSTABLE_OFFSET_COMMIT")
+        coordinator.core.endTransaction(of: 7, isCommitted: true, moment: coordinator.moment)
+        #expect(coordinator.fetch(stable: true) == "5")
+    }
+
+    @Test func `an aborted transactional offset is never visible`() throws {
+        let coordinator = TestCoordinator()
+        #expect(coordinator.commit(3) == .none)
+        coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
+        coordinator.core.endTransaction(of: 7, isCommitted: false, moment: coordinator.moment)
+        #expect(coordinator.fetch(stable: true) == "3")
+    }
+
+    @Test func `a later commit beats an earlier transaction that ends after it`() throws {
+        let coordinator = TestCoordinator()
+        coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
+        #expect(coordinator.commit(9) == .none)
+        coordinator.core.endTransaction(of: 7, isCommitted: true, moment: coordinator.moment)
+        #expect(coordinator.fetch() == "9")
+        coordinator.core.replay(Self.transactional(11), ofTransaction: 8, moment: coordinator.moment)
+        coordinator.core.endTransaction(of: 8, isCommitted: true, moment: coordinator.moment)
+        #expect(coordinator.fetch() == "11")
+    }
+
+    @Test func `deleting a group removes its pending transactional offsets`() throws {
+        let coordinator = TestCoordinator()
+        coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
+        let token = coordinator.token()
+        coordinator.apply(coordinator.core.deleteGroup("g", token: ReplyToken(token), moment: coordinator.moment))
+        coordinator.core.endTransaction(of: 7, isCommitted: true, moment: coordinator.moment)
+        #expect(coordinator.fetch() == "-1" && coordinator.describe()?.errorCode == .groupIdNotFound)
+    }
+
+    // MARK: Expiry
+
+    private static func expiring(_ hours: Int64 = 2) -> TestCoordinator {
+        TestCoordinator {
+            $0.offsetsRetention = .seconds(hours * 3600)
+            $0.offsetsRetentionCheckInterval = .seconds(600)
+        }
+    }
+
+    @Test func `standalone offsets expire individually`() throws {
+        let coordinator = Self.expiring()
+        #expect(coordinator.commit(1) == .none)
+        coordinator.advance(Self.hour)
+        #expect(coordinator.commit(2, topic: "u") == .none)
+        coordinator.advance(Self.hour + .seconds(600))
+        #expect(coordinator.fetch("t") == "-1" && coordinator.fetch("u") == "2")
+        coordinator.advance(Self.hour)
+        #expect(coordinator.describe()?.errorCode == .groupIdNotFound)
+        #expect(coordinator.reloaded().core.nextDeadline != nil && coordinator.reloaded().state == "Dead")
+    }
+
+    @Test func `dead-letter replay offsets are kept as long as their topic`() {
+        let coordinator = Self.expiring()
+        for topic in ["t", "u"] { #expect(coordinator.commit(1, topic: topic, group: "t.redrive") == .none) }
+        coordinator.advance(Self.hour)
+        coordinator.advance(Self.hour + .seconds(600))
+        #expect(coordinator.fetch("t", group: "t.redrive") == "1")
+        #expect(coordinator.fetch("u", group: "t.redrive") == "-1", "they mark another topic")
+    }
+
+    @Test func `offsets expire after the group has been empty for the retention period`() throws {
+        let coordinator = Self.expiring()
+        let one = coordinator.stable()
+        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+        for _ in 0..<(4 * 3600 / 8) {
+            coordinator.advance(.seconds(8))
+            _ = coordinator.heartbeat(one, 1)
+        }
+        #expect(coordinator.fetch() == "1")
+        #expect(coordinator.leave((one, nil)) == [.none])
+        coordinator.advance(Self.hour)
+        #expect(coordinator.fetch() == "1")
+        coordinator.advance(Self.hour + .seconds(600))
+        #expect(coordinator.fetch() == "-1")
+        #expect(coordinator.describe()?.errorCode == .groupIdNotFound)
+    }
+
+    @Test func `an active group's offsets expire for unsubscribed topics`() throws {
+        let coordinator = Self.expiring(1)
+        let one = coordinator.stable(topics: ["t"])
+        #expect(coordinator.commit(1, member: one, generation: 1) == .none)
+        #expect(coordinator.commit(2, topic: "u", member: one, generation: 1) == .none)
+        for _ in 0..<(2 * 3600 / 8) {
+            coordinator.advance(.seconds(8))
+            _ = coordinator.heartbeat(one, 1)
+        }
+        #expect(coordinator.fetch("t") == "1" && coordinator.fetch("u") == "-1")
+    }
+
+    @Test func `an old client's retention time is honored`() throws {
+        let coordinator = Self.expiring()
+        #expect(coordinator.commit(1, retention: 60_000, version: 2) == .none)
+        coordinator.advance(.seconds(700))
+        #expect(coordinator.fetch() == "-1")
+    }
+
+    @Test func `an offset with a pending transaction does not expire`() throws {
+        let coordinator = Self.expiring()
+        #expect(coordinator.commit(1) == .none)
+        coordinator.core.replay(Self.transactional(5), ofTransaction: 7, moment: coordinator.moment)
+        coordinator.advance(Self.hour * 4)
+        #expect(coordinator.fetch() == "1" && coordinator.state == "Empty")
+    }
+}

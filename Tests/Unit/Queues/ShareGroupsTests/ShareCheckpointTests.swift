@@ -1,0 +1,88 @@
+// The checkpoint that lets a share partition leader notice that its log has lost records.
+
+import Basics
+import Bytes
+import CoordinatorKit
+import Log
+import ShareGroups
+import Testing
+
+@Suite struct ShareCheckpointTests {
+    /// `starts` maps each leader epoch to its start offset.
+    private func epochs(_ starts: KeyValuePairs<Int32, Int64>) -> LeaderEpochs {
+        var epochs = LeaderEpochs()
+        for (epoch, start) in starts { _ = epochs.begin(LeaderEpoch(epoch), at: Offset(start)) }
+        return epochs
+    }
+
+    private func validEnd(stored: KeyValuePairs<Int32, Int64>, log: KeyValuePairs<Int32, Int64>) -> Int64 {
+        var checkpoint = ShareCheckpoint()
+        checkpoint.recordEpochs(of: epochs(stored))
+        return checkpoint.validEnd(in: epochs(log), offsets: Offset.zero..<Offset(500)).rawValue
+    }
+
+    private func write(
+        _ harness: inout Harness, revision: Int64, start: Int64, _ batches: [ShareStateBatch] = [],
+        truncatingAt end: Int64? = nil
+    ) {
+        var checkpoint = ShareCheckpoint()
+        checkpoint.revision = revision
+        var change = ShareStateChange(
+            stateEpoch: 1, leaderEpoch: 0, startOffset: start, completeCount: 0, batches: batches)
+        change.checkpoint = checkpoint.encoded
+        change.truncationOffset = end
+        #expect(
+            harness.decide { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
+    }
+
+    @Test func `a state is valid up to where the histories diverge`() {
+        #expect(validEnd(stored: [:], log: [0: 0]) == 500)
+        #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100]) == 500)
+        #expect(validEnd(stored: [0: 0, 1: 100], log: [0: 0, 1: 100, 2: 130]) == 130)
+        #expect(
+            validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 60]) == 60, "epoch 1 is lost, and so is the tail of epoch 0"
+        )
+        #expect(
+            validEnd(stored: [0: 0, 1: 100], log: [0: 0, 2: 120]) == 100, "an unclean leader has a longer epoch 0")
+        #expect(validEnd(stored: [0: 0, 1: 100], log: [2: 0]) == 0, "the disk was replaced")
+    }
+
+    @Test func `a checkpoint round-trips, and a truncated one is ignored`() {
+        var checkpoint = ShareCheckpoint()
+        checkpoint.revision = 7
+        checkpoint.recordEpochs(of: epochs([0: 0, 3: 40]))
+        checkpoint.deliveries = DeliveryBounds(end: 50)
+        checkpoint.deliveries?.raise(level: 9, to: 80)
+        let bytes = checkpoint.encoded
+        #expect(ShareCheckpoint(bytes) == checkpoint)
+        for count in 0..<bytes.count { #expect(ShareCheckpoint(bytes.prefix(count)) == nil) }
+    }
+
+    @Test func `a truncation keeps the acknowledgements below its offset`() {
+        var harness = Harness()
+        harness.initialize()
+        write(&harness, revision: 1, start: 10, [ShareStateBatch(12...30, .acknowledged)])
+        write(&harness, revision: 2, start: 10, truncatingAt: 20)
+        #expect(harness.successor().states[Harness.key]?.state.batches == [ShareStateBatch(12...19, .acknowledged)])
+    }
+
+    @Test func `a truncation lowers the start offset, and is not applied twice`() {
+        var harness = Harness()
+        harness.initialize()
+        write(&harness, revision: 1, start: 100)
+        write(&harness, revision: 2, start: 20, truncatingAt: 20)
+        #expect(harness.successor().states[Harness.key]?.state.startOffset == 20)
+        write(&harness, revision: 3, start: 25)
+        write(&harness, revision: 2, start: 20, truncatingAt: 20)
+        #expect(harness.successor().states[Harness.key]?.state.startOffset == 25)
+    }
+
+    @Test func `a leader of an older release invalidates the checkpoint`() {
+        var harness = Harness()
+        harness.initialize()
+        write(&harness, revision: 1, start: 100)
+        #expect(harness.successor().states[Harness.key]?.state.checkpoint.isEmpty == false)
+        harness.read(leader: 1)
+        #expect(harness.successor().states[Harness.key]?.state.checkpoint.isEmpty == true)
+    }
+}

@@ -1,0 +1,192 @@
+import Basics
+import CoordinatorKit
+import KafkaProtocol
+import ShareGroups
+import Testing
+
+@Suite struct ShareStateCoordinatorTests {
+    private func initialized(at start: Int64? = nil, _ settings: ShareStateSettings = ShareStateSettings()) -> Harness {
+        var harness = Harness(settings)
+        harness.initialize(at: start)
+        return harness
+    }
+
+    // MARK: Epochs
+
+    @Test func `only an initialized partition is read and written`() {
+        var harness = Harness()
+        #expect(harness.read()?.code == .invalidRequest)
+        #expect(harness.write()?.code == .invalidRequest)
+        #expect(harness.initialize() == .done)
+        #expect(harness.read() == .state(ShareState(stateEpoch: 1, startOffset: nil)))
+    }
+
+    @Test func `a new leader fences the previous leader`() {
+        var harness = initialized()
+        harness.read(leader: 4)
+        #expect(harness.write(leader: 4) == .done)
+        harness.read(leader: 5)
+        #expect(harness.write(leader: 4)?.code == .fencedLeaderEpoch)
+        #expect(harness.read(leader: 4)?.code == .fencedLeaderEpoch)
+        #expect(harness.successor().states[Harness.key]?.leaderEpoch == 5)
+    }
+
+    @Test func `reinitialization fences writes with the previous state epoch`() {
+        var harness = initialized()
+        harness.read(leader: 3)
+        harness.write([.init(5...9, .acknowledged)], start: 2, complete: 5, leader: 3)
+        #expect(harness.initialize(epoch: 2, at: 0) == .done)
+        #expect(harness.write(leader: 3)?.code == .fencedStateEpoch)
+        #expect(harness.read(leader: 3) == .state(ShareState(stateEpoch: 2, startOffset: 0, completeCount: 0)))
+        #expect(harness.read(leader: 2)?.code == .fencedLeaderEpoch)
+        #expect(harness.initialize(epoch: 1)?.code == .fencedStateEpoch)
+    }
+
+    @Test func `a repeated initialization writes nothing`() {
+        var harness = initialized(at: 3)
+        let count = harness.log.count
+        #expect(harness.initialize(at: 3) == .done)
+        harness.write(start: 20)
+        // The first call is repeated after the group has advanced.
+        #expect(harness.initialize(at: 3) == .done)
+        #expect(harness.initialize() == .done)
+        #expect(harness.log.count == count + 1 && harness.states[Harness.key]?.state.startOffset == 20)
+    }
+
+    @Test func `negative epochs are refused`() {
+        var harness = initialized()
+        #expect(harness.write(epoch: -1)?.code == .invalidRequest)
+        #expect(harness.write(leader: -1)?.code == .invalidRequest)
+        #expect(harness.read(leader: -1)?.code == .invalidRequest)
+        #expect(harness.initialize(epoch: -1)?.code == .invalidRequest)
+    }
+
+    // MARK: Writes
+
+    @Test func `a late write lowers neither the start offset nor the delivery count`() {
+        var harness = initialized()
+        harness.write([.init(12...14, .acknowledged)], start: 10, complete: 3)
+        harness.write(start: 8, complete: 5)
+        #expect(harness.states[Harness.key]?.state.startOffset == 10)
+        #expect(harness.states[Harness.key]?.state.completeCount == 3)
+        harness.write(start: 10, complete: 1)
+        #expect(harness.states[Harness.key]?.state.completeCount == 3)
+        harness.write(start: 11, complete: 2)
+        #expect(harness.states[Harness.key]?.state.completeCount == 2)
+    }
+
+    @Test func `share state survives a failover`() {
+        var settings = ShareStateSettings()
+        settings.updatesPerSnapshot = 3
+        var harness = initialized(at: 0, settings)
+        for offset in Int64(0)..<20 {
+            harness.write([.init(offset...offset, offset % 3 == 0 ? .available : .acknowledged)], start: offset / 2)
+            #expect(harness.successor(settings).states == harness.states)
+        }
+        let snapshots = harness.log.filter { if case .snapshot = $0 { true } else { false } }
+        #expect(snapshots.count == 6)
+    }
+
+    @Test func `a write with too many ranges is refused`() {
+        var settings = ShareStateSettings()
+        settings.maxRecordBytes = 1024 + 32 * 3
+        var harness = initialized(at: 0, settings)
+        #expect(harness.write([.init(0...0, .available), .init(2...2, .available)]) == .done)
+        #expect(harness.write([.init(4...4, .available), .init(6...6, .available)])?.code == .recordListTooLarge)
+        #expect(harness.write([.init(4...4, .available)]) == .done)
+        // These replace what is there.
+        #expect(
+            harness.write([.init(0...0, .available, 2), .init(2...2, .available, 2), .init(4...4, .available, 2)])
+                == .done)
+    }
+
+    @Test func `deleted state stays deleted after a failover`() {
+        var harness = initialized()
+        #expect(harness.delete() == .done)
+        #expect(harness.delete() == .done)
+        #expect(harness.read()?.code == .invalidRequest)
+        #expect(harness.successor().states.isEmpty)
+    }
+
+    @Test func `share state of deleted topics is removed`() {
+        var harness = initialized()
+        let other = SharePartitionKey(groupId: "workers", topicId: Uuid(high: 3, low: 4), partition: 0)
+        harness.initialize(other)
+        harness.decide { core, token, moment in
+            var step = core.removeTopics(moment) { $0 == Harness.topic }
+            step.respond(token, reply: .done)
+            return step
+        }
+        #expect(harness.states.keys.elementsEqual([other]))
+        #expect(harness.successor().states == harness.states)
+    }
+
+    // MARK: Pruning
+
+    @Test func `unneeded log records are pruned`() {
+        var settings = ShareStateSettings()
+        settings.updatesPerSnapshot = 10
+        var harness = initialized(at: 0, settings)
+        for offset in Int64(0)..<25 { harness.write([.init(offset...offset, .acknowledged)]) }
+        harness.wait(.seconds(301))
+        #expect(harness.start > 0)
+        #expect(harness.log.count < 26)
+        #expect(harness.successor(settings).states == harness.states)
+    }
+
+    @Test func `an idle share partition does not block pruning`() {
+        var harness = Harness()
+        for partition in Int32(0)..<1200 {
+            harness.initialize(SharePartitionKey(groupId: "quiet", topicId: Harness.topic, partition: partition))
+        }
+        harness.initialize()
+        for _ in 0..<3 {
+            harness.wait(.seconds(301))
+            harness.write()
+        }
+        #expect(harness.start >= 1201)
+        #expect(harness.successor().states == harness.states)
+    }
+
+    @Test func `an idle coordinator writes nothing`() {
+        var harness = initialized()
+        harness.wait(.seconds(1000))
+        let end = harness.start + harness.log.count
+        harness.wait(.seconds(10_000))
+        #expect(harness.start + harness.log.count == end)
+    }
+
+    /// Many old snapshots can lie in several batches, of which a crash keeps some.
+    @Test func `no batch that may still be needed is pruned`() {
+        var harness = Harness(maxBatchBytes: 400)
+        for round in Int32(1)...4 {
+            for partition in Int32(0)..<20 {
+                harness.initialize(
+                    SharePartitionKey(groupId: "g", topicId: Harness.topic, partition: partition), epoch: round, at: 0)
+            }
+            harness.wait(.seconds(700))
+            #expect(harness.successor().states == harness.states)
+        }
+        #expect(harness.start > 0)
+    }
+
+    @Test func `persisted state fits a full window with any mix of record states`() throws {
+        var settings = ShareStateSettings()
+        settings.maxRecordBytes = 20_000
+        var states = Harness(settings)
+        states.initialize(at: 0)
+        let members = WindowHarness {
+            $0.maxUnfinished = settings.maxUnfinished
+            $0.retry = .levels([.seconds(3600)])
+        }
+        for holder in Int32(1)...50 {
+            for offset in members.acquire(holder).flatMap({ $0.first...$0.last }) {
+                try members.ack([.accept, .release, .reject][Int(offset % 3)], offset...offset, holder)
+            }
+            guard let write = members.window.beginWrite(members.moment) else { break }
+            #expect(states.write(write.batches, start: write.startOffset, complete: write.completeCount) == .done)
+            _ = members.window.finishWrite(isStored: true, moment: members.moment)
+        }
+        #expect(members.window.counts.delayed == settings.maxUnfinished)
+    }
+}

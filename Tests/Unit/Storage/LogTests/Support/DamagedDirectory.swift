@@ -1,0 +1,1 @@
+../../../../Fuzz/Sources/FuzzStorage/DamagedDirectory.swift

@@ -1,0 +1,200 @@
+"""Moves a Celery application from RabbitMQ to Martlet by the commands of Docs/rabbitmq.md, while it works on 10,000 jobs.
+
+    RABBITMQ=/path/to/rabbitmq-server python3 Tools/Bench/rabbitmq_migration.py
+
+Both brokers are started here, on loopback. RABBITMQ_PORT names the first of three ports for RabbitMQ; by default it gets free ones.
+"""
+import collections
+import contextlib
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+import celery
+import pika
+from measuring import BINARY, ROOT, free_port
+
+JOBS, LETTERS = int(os.environ.get("JOBS", "10000")), 50
+PASSWORD = "open-sesame"
+# Each hundredth job fails once, and is tried again by its worker. The old workers are slow until the publishers have moved, so
+# that their queue is long then.
+APPLICATION = """
+import os, time, celery
+app = celery.Celery("shop")
+app.conf.update(task_acks_late=True, task_default_queue="jobs", broker_transport_options={"confirm_publish": True})
+
+@app.task(bind=True, name="job")
+def job(self, number):
+    if number % 100 == 0 and not self.request.retries:
+        raise self.retry(countdown=1)
+    if self.request.hostname.startswith("old") and not os.path.exists("moved"):
+        time.sleep(0.2)
+    with open("done.txt", "a") as file:
+        file.write(f"{number} {self.request.hostname[:3]}\\n")
+"""
+PREPARATION = f"""
+rabbitmqctl await_startup
+rabbitmq-plugins enable rabbitmq_shovel
+rabbitmqctl add_vhost shop --description 'the shop'
+rabbitmqctl add_user shop {PASSWORD}
+rabbitmqctl set_user_tags shop monitoring
+rabbitmqctl set_permissions -p shop shop '.*' '.*' '.*'
+rabbitmqctl set_topic_permissions -p shop shop orders '^eu' '.*'
+rabbitmqctl set_policy -p shop dead '^jobs$' '{{"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}}' --apply-to queues
+rabbitmqctl set_policy -p shop week '^events$' '{{"max-age": "7D"}}' --apply-to streams
+rabbitmqctl set_operator_policy -p shop most '^invoices$' '{{"max-length": 100000}}' --apply-to queues
+rabbitmqctl set_vhost_limits -p shop '{{"max-connections": 500}}'
+rabbitmqctl set_parameter shovel copy '{{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}}'
+"""
+
+
+def until(condition, what, seconds=600):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        time.sleep(0.2)
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def block(name):
+    return re.search(rf"```sh evening-{name}\n(.*?)```", (ROOT / "Docs/rabbitmq.md").read_text(), re.DOTALL)[1]
+
+
+class Evening:
+    def __init__(self, folder, stack):
+        self.folder, self.stack = folder, stack
+        first = int(os.environ.get("RABBITMQ_PORT", "0"))
+        self.old_port, distribution, self.names_port = range(first, first + 3) if first else [free_port() for _ in range(3)]
+        self.new_port, kafka = free_port(), free_port()
+        self.old, self.new = (f"amqp://shop:{PASSWORD}@127.0.0.1:{port}/shop" for port in (self.old_port, self.new_port))
+        (folder / "bin").mkdir()
+        (folder / "bin/martlet").symlink_to(BINARY.resolve())
+        (folder / "shop.py").write_text(APPLICATION)
+        (folder / "done.txt").touch()
+        paths = [folder / "bin", os.path.dirname(sys.executable), os.path.dirname(os.environ["RABBITMQ"]), os.environ["PATH"]]
+        loopback = "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none +sbwtdcpu none +sbwtdio none"
+        self.variables = os.environ | {
+            "HOME": str(folder), "PATH": ":".join(map(str, paths)), "OLD": self.old, "NEW": self.new, "LANG": "C.UTF-8",
+            "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(self.names_port), "RABBITMQ_NODENAME": "evening@localhost",
+            "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1", "RABBITMQ_NODE_PORT": str(self.old_port),
+            "RABBITMQ_DIST_PORT": str(distribution), "RABBITMQ_MNESIA_BASE": str(folder), "RABBITMQ_LOG_BASE": str(folder),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": loopback,
+            "RABBITMQ_CTL_ERL_ARGS": loopback, "MARTLET_BROKERS": f"127.0.0.1:{kafka}"}
+        self.martlet = (f"martlet broker --set listeners=PLAINTEXT://127.0.0.1:{kafka} --set log.dirs=data"
+                        f" --set martlet.amqp.listeners=AMQP://127.0.0.1:{self.new_port}"
+                        " --set martlet.management.listener= --set martlet.admin.listener=")
+
+    def start(self, name, command):
+        """The process and its children end with the script."""
+        with open(self.folder / f"{name}.log", "w") as log:
+            process = subprocess.Popen(["bash", "-c", command], cwd=self.folder, env=self.variables, stdout=log, stderr=log,
+                                       stdin=subprocess.DEVNULL, start_new_session=True)
+
+        def end():
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        self.stack.callback(end)
+        return process
+
+    def run(self, commands):
+        subprocess.run(["bash", "-euxo", "pipefail", "-c", commands], cwd=self.folder, env=self.variables, check=True,
+                       stdin=subprocess.DEVNULL, timeout=900)
+
+    def queues(self):
+        text = subprocess.check_output([BINARY, "queue", "list", "-p", "shop", "-o", "json"], env=self.variables)
+        return {queue["name"]: queue for queue in json.loads(text)}
+
+    def done(self):
+        return [line.split() for line in (self.folder / "done.txt").read_text().splitlines()]
+
+    def start_rabbitmq(self):
+        # Erlang would start this as a daemon, which nobody ends.
+        self.start("epmd", "epmd")
+        until(lambda: listens(self.names_port), "epmd listens", 30)
+        self.start("rabbitmq", '"$RABBITMQ"')
+        until(lambda: listens(self.old_port), "RabbitMQ listens", 180)
+        self.run(PREPARATION)
+        with pika.BlockingConnection(pika.URLParameters(self.old)) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.exchange_declare("orders", "topic", durable=True)
+            for name, kind in [("invoices", "quorum"), ("failed", "quorum"), ("events", "stream")]:
+                channel.queue_declare(name, durable=True, arguments={"x-queue-type": kind})
+            channel.queue_bind("invoices", "orders", "*.paid")
+            for number in range(LETTERS):
+                channel.basic_publish("", "failed", str(number), pika.BasicProperties(delivery_mode=2))
+
+
+def publish(url, numbers, stop=None):
+    """With `stop` it is a steady publisher, which sends until that is set."""
+    with celery.Celery(broker=url, set_as_current=False) as application:
+        application.conf.update(task_default_queue="jobs", broker_transport_options={"confirm_publish": True})
+        for number in numbers:
+            application.send_task("job", [number])
+            if stop and stop.wait(0.05):
+                return
+
+
+def move(evening):
+    evening.start_rabbitmq()
+    old_worker = evening.start("old-worker", 'celery -A shop --broker "$OLD" worker --hostname old@%h')
+    publish(evening.old, range(JOBS // 2))
+    rest, stop = iter(range(JOBS // 2, JOBS)), threading.Event()
+    publisher = threading.Thread(target=publish, args=(evening.old, rest, stop), daemon=True)
+    publisher.start()
+    evening.run(block("survey"))
+    evening.start("martlet", evening.martlet)
+    until(lambda: listens(evening.new_port), "Martlet listens", 60)
+    evening.run(block("copy"))
+    evening.start("new-worker", block("workers"))
+    until(lambda: evening.queues()["jobs"]["consumers"], "the new worker consumes", 120)
+    evening.run(block("consumers"))
+    stop.set()
+    publisher.join()
+    done_before = len(evening.done())
+    (evening.folder / "moved").touch()
+    publisher = threading.Thread(target=publish, args=(evening.new, rest), daemon=True)
+    publisher.start()
+    evening.run(block("drain"))
+    old_worker.wait(120)
+    evening.run(block("shovel"))
+    publisher.join()
+    until(lambda: (jobs := evening.queues()["jobs"])["ready"] == jobs["unacked"] == 0, "the new queue is empty")
+    evening.run(block("check"))
+    done, queues = evening.done(), evening.queues()
+    lost = set(range(JOBS)) - {int(number) for number, _ in done}
+    sides = collections.Counter(side for _, side in done)
+    print(f"{JOBS:,} jobs: {sides['old']:,} done at RabbitMQ ({sides['old'] - done_before:,} after the publishers had moved),"
+          f" {sides['new']:,} at Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} done twice;"
+          f" {queues['failed']['ready']} of {LETTERS} dead letters moved")
+    assert not lost and sides["new"] and queues["failed"]["ready"] == LETTERS
+    assert (queues["invoices"]["type"], queues["events"]["type"]) == ("quorum", "stream")
+
+
+def main():
+    if "RABBITMQ" not in os.environ:
+        sys.exit(__doc__)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name, contextlib.ExitStack() as stack:
+        try:
+            move(Evening(pathlib.Path(name), stack))
+        except BaseException:
+            for log in pathlib.Path(name).glob("*.log"):
+                print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
+            raise
+
+
+if __name__ == "__main__":
+    main()
