@@ -154,6 +154,12 @@ import Testing
                         return true
                     }
                     let next = file.lines.dropFirst(index + 1).first ?? ""
+                    if range.upperBound == code.endIndex {
+                        // The formatter has moved the argument, with its label, to the next line.
+                        let joined = String(code[range]) + next.trimmingCharacters(in: .whitespaces)
+                        let whole = NSRange(joined.startIndex..., in: joined)
+                        if conversion.firstMatch(in: joined, range: whole) == nil { return false }
+                    }
                     return !Self.isParsing(code[..<range.lowerBound], code[range.upperBound...], next: next)
                 }
                 #expect(!found, "\(file.path):\(index + 1) may trap: \(line.trimmingCharacters(in: .whitespaces))")

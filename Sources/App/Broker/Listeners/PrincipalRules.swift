@@ -115,10 +115,10 @@ package struct PrincipalRules: Sendable {
         let bytes = Array(name.utf8)
         for rule in rules {
             guard case .pattern(let pattern, let parts, let letterCase) = rule else { return name }
-            guard
-                try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isAnchored: true)
-                    }) != nil
-            else { continue }
+            let wholeMatch = try PrincipalRules.checked { () throws(NamePatternProblem) in
+                try pattern.match(bytes, isAnchored: true)
+            }
+            guard wholeMatch != nil else { continue }
             let user = String(
                 decoding: try PrincipalRules.replaced(bytes, pattern: pattern, parts: parts), as: UTF8.self)
             return letterCase == .lower ? user.lowercased() : letterCase == .upper ? user.uppercased() : user

@@ -82,7 +82,7 @@ import Testing
 
     @Test func `who asks or pushes too early is throttled`() {
         var node = Node()
-        let client = Self.client()
+        var client = Self.client()
         node.set("a", ["metrics": "*", "interval.ms": "10000"])
         let id = node.ask(client).subscriptionId
         #expect(node.ask(client).errorCode == .throttlingQuotaExceeded)
