@@ -1,4 +1,4 @@
-"""Clients of RabbitMQ on the AMQP listener: pika, kombu, Celery, and a socket for what no library sends."""
+"""RabbitMQ clients on the AMQP listener: pika, kombu, Celery, and a raw socket for frames that no library sends."""
 import re
 import socket
 import struct
@@ -15,14 +15,14 @@ from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, Nac
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 
-def rest(link):
+def read_to_eof(link):
     return b"".join(iter(lambda: link.recv(1 << 16), b""))
 
 
 # Connections
 
-def test_a_taken_port_ends_only_a_node_that_has_asked_for_it(make_broker, tmp_path):
-    # At most one of them has the usual port, whoever else is on the machine.
+def test_port_in_use_is_fatal_only_if_configured_explicitly(make_broker, tmp_path):
+    # At most one of the two brokers gets the default port, whatever else is running on the machine.
     log = [make_broker() for _ in range(2)][0].log
     until(lambda: log.read_text().count(" started ") == 2)
     text = log.read_text()
@@ -35,13 +35,13 @@ def test_a_taken_port_ends_only_a_node_that_has_asked_for_it(make_broker, tmp_pa
 
 
 @pytest.mark.parametrize("value, words", [("AMQPS://:5671", "AMQPS cannot have TLS"), ("5672", "such as AMQP://127.0.0.1:5672")])
-def test_a_wrong_listener_is_explained(tmp_path, value, words):
+def test_invalid_listener_setting_is_explained(tmp_path, value, words):
     done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
                           capture_output=True, text=True, timeout=60)
     assert done.returncode != 0 and words in done.stderr
 
 
-def test_guest_logs_in_but_not_at_a_node_with_an_authorizer(make_amqp):
+def test_guest_can_authenticate_unless_the_node_has_an_authorizer(make_amqp):
     amqp = make_amqp()
     with pytest.raises(ProbableAuthenticationError, match="ACCESS_REFUSED"):
         connect(amqp, credentials=pika.PlainCredentials("guest", "other"))
@@ -56,10 +56,10 @@ def test_guest_logs_in_but_not_at_a_node_with_an_authorizer(make_amqp):
     assert "guest cannot log in at a node with an authorizer" in guarded.log.read_text()
 
 
-def test_another_protocol_gets_the_header_of_this_one(amqp):
+def test_wrong_protocol_header_is_answered_with_the_amqp_header(amqp):
     link = socket.create_connection(("127.0.0.1", amqp.amqp_port), timeout=60)
     link.sendall(b"GET / HT")
-    assert rest(link) == HEADER
+    assert read_to_eof(link) == HEADER
 
 
 @pytest.mark.parametrize("frames, text", [
@@ -70,19 +70,19 @@ def test_another_protocol_gets_the_header_of_this_one(amqp):
     (b"\x01\0\x01\xff\xff\xff\xff", "FRAME_ERROR - a frame has 4294967303 bytes"),
     (b"\x03\0\x01\0\0\0\x01x\xce", "UNEXPECTED_FRAME - expected method frame"),
 ], ids=["open-twice", "not-open", "short", "unknown", "long", "body"])
-def test_a_wrong_frame_ends_its_connection_alone(amqp, channel, frames, text):
+def test_invalid_frame_closes_only_its_connection(amqp, channel, frames, text):
     link = opened(amqp)
     link.sendall(frames)
-    assert text.encode() in rest(link)
+    assert text.encode() in read_to_eof(link)
     assert count(channel, declare(channel)) == 0
 
 
-def test_a_silent_client_gets_heartbeats_and_is_closed(amqp):
-    assert b"\x08\0\0\0\0\0\0\xce" in rest(opened(amqp, heartbeat=1))
+def test_idle_client_receives_heartbeats_and_times_out(amqp):
+    assert b"\x08\0\0\0\0\0\0\xce" in read_to_eof(opened(amqp, heartbeat=1))
     assert "has sent no heartbeats" in amqp.log.read_text()
 
 
-def test_connections_count_and_end_as_those_of_kafka_do(make_amqp):
+def test_connection_metrics_limits_and_shutdown_apply_to_amqp(make_amqp):
     amqp = make_amqp("max.connections.per.ip=4")
     connection, metrics = connect(amqp), [BINARY, "cluster", "metrics", "listener_connections", "-b", amqp.address]
     assert re.search(r'listener="AMQP"\S* +1\n', subprocess.check_output(metrics, text=True))
@@ -110,7 +110,7 @@ def test_connections_count_and_end_as_those_of_kafka_do(make_amqp):
     (lambda c: publish(c, "q", "a", user_id="other"), 406, "user_id property set to 'other'"),
     (lambda c: publish(c, "q", bytes((16 << 20) + 1)), 406, "larger than configured max size 16777216"),
 ])
-def test_an_error_ends_its_channel_alone(channel, act, code, text):
+def test_channel_error_closes_only_its_channel(channel, act, code, text):
     declare(channel, "q")
     with pytest.raises(ChannelClosedByBroker, match=re.escape(text)) as closed:
         act(channel)
@@ -119,7 +119,7 @@ def test_an_error_ends_its_channel_alone(channel, act, code, text):
     assert count(channel.connection.channel(), "q") == 0
 
 
-def test_each_kind_of_exchange_routes_as_it_should(channel):
+def test_routing_for_each_exchange_type(channel):
     bindings = {"direct": ("amq.direct", "a.b", None), "fanout": ("amq.fanout", "other", None),
                 "topic": ("amq.topic", "*.#.b", None),
                 "all": ("amq.match", "", {"n": 1, "s": "x"}), "any": ("amq.match", "", {"x-match": "any", "n": 1, "s": "x"})}
@@ -128,7 +128,7 @@ def test_each_kind_of_exchange_routes_as_it_should(channel):
     channel.exchange_declare("all", "fanout")
     for exchange in {exchange for exchange, _, _ in bindings.values()}:
         channel.exchange_bind(exchange, "all")
-    # A ring.
+    # This binding creates a cycle.
     channel.exchange_bind("all", "amq.fanout")
     for key, headers in [("a.b", {"n": 1, "s": "x"}), ("a.c.b", {"n": 1}), ("b", {"n": "1"})]:
         channel.basic_publish("all", key, key, pika.BasicProperties(headers=headers))
@@ -136,7 +136,7 @@ def test_each_kind_of_exchange_routes_as_it_should(channel):
         "direct": ["a.b"], "fanout": ["a.b", "a.c.b", "b"], "topic": ["a.b", "a.c.b"], "all": ["a.b"], "any": ["a.b", "a.c.b"]}
 
 
-def test_what_is_routed_nowhere_goes_to_the_alternate_exchange_or_comes_back(channel):
+def test_unroutable_message_goes_to_the_alternate_exchange_or_is_returned(channel):
     channel.confirm_delivery()
     channel.exchange_declare("x", arguments={"alternate-exchange": "amq.fanout"})
     with pytest.raises(UnroutableError):
@@ -146,7 +146,7 @@ def test_what_is_routed_nowhere_goes_to_the_alternate_exchange_or_comes_back(cha
     assert drain(channel, "rest") == ["kept"]
 
 
-def test_exclusive_and_auto_delete_queues_end_with_their_users(amqp, channel):
+def test_exclusive_and_auto_delete_queues_are_deleted_on_disconnect(amqp, channel):
     owner = connect(amqp)
     own = owner.channel()
     own.queue_declare("own", exclusive=True)
@@ -162,7 +162,7 @@ def test_exclusive_and_auto_delete_queues_end_with_their_users(amqp, channel):
 
 # Messages
 
-def test_a_message_comes_out_as_it_went_in(amqp):
+def test_message_body_and_properties_round_trip(amqp):
     channel, body = connect(amqp, frame_max=8192).channel(), bytes(range(256)) * 20_000
     sent = pika.BasicProperties(content_type="a/b", headers={"list": [1, "é", None], "table": {"t": True}},
                                 delivery_mode=2, priority=200,
@@ -172,7 +172,7 @@ def test_a_message_comes_out_as_it_went_in(amqp):
     assert got == body and vars(properties) == vars(sent)
 
 
-def test_consumers_take_turns_within_their_prefetch_and_get_what_another_has_held(amqp, channel):
+def test_round_robin_delivery_respects_prefetch_and_redelivers_unacked_messages(amqp, channel):
     other = connect(amqp).channel()
     for each in [channel, other]:
         each.basic_qos(prefetch_count=2)
@@ -188,7 +188,7 @@ def test_consumers_take_turns_within_their_prefetch_and_get_what_another_has_hel
 
 
 @pytest.mark.parametrize("temporary", [False, True], ids=["log", "memory"])
-def test_priorities_and_lengths(channel, temporary):
+def test_priorities_and_queue_length_limits(channel, temporary):
     declare(channel, "ranked", temporary, max_priority=5)
     for body, priority in [("low", None), ("high", 9), ("middle", 2), ("top", 5)]:
         publish(channel, "ranked", body, priority=priority)
@@ -203,7 +203,7 @@ def test_priorities_and_lengths(channel, temporary):
     assert drain(channel, "small") == ["bb", "cc"]
 
 
-def test_a_rejected_message_waits_in_another_queue_and_comes_again(channel):
+def test_rejected_message_is_retried_through_a_ttl_queue(channel):
     declare(channel, "work", dead_letter_exchange="", dead_letter_routing_key="wait")
     declare(channel, "wait", dead_letter_exchange="", dead_letter_routing_key="work", message_ttl=20)
     publish(channel, "work", "job")
@@ -214,7 +214,7 @@ def test_a_rejected_message_waits_in_another_queue_and_comes_again(channel):
     assert deaths == [("wait", "expired", 2), ("work", "rejected", 2)]
 
 
-def test_a_dead_letter_does_not_circle(channel):
+def test_dead_letter_cycle_is_broken(channel):
     for queue, key in [("a", "b"), ("b", "a")]:
         declare(channel, queue, max_length=0, dead_letter_exchange="amq.direct", dead_letter_routing_key=key)
         channel.queue_bind(queue, "amq.direct", queue)
@@ -224,7 +224,7 @@ def test_a_dead_letter_does_not_circle(channel):
     assert drain(channel, "seen") == ["letter", "letter"]
 
 
-def test_a_transaction_counts_at_its_commit(channel):
+def test_transaction_takes_effect_on_commit(channel):
     declare(channel, "q")
     channel.tx_select()
     publish(channel, "q", "dropped")
@@ -253,7 +253,7 @@ def test_a_transaction_acknowledges_only_if_its_publishes_are_stored(amqp, chann
     assert (drain(channel, "in"), drain(channel, "out")) == ((["job"], ["first"]) if is_full else ([], ["first", "result"]))
 
 
-def test_a_reply_comes_without_a_queue(amqp, channel):
+def test_direct_reply_to_needs_no_reply_queue(amqp, channel):
     replies, server = consume(channel, "amq.rabbitmq.reply-to", auto_ack=True), connect(amqp).channel()
     publish(channel, declare(channel, "calls"), "question", reply_to="amq.rabbitmq.reply-to")
     _, properties, _ = until(lambda: (got := server.basic_get("calls", auto_ack=True))[0] and got)
@@ -263,7 +263,7 @@ def test_a_reply_comes_without_a_queue(amqp, channel):
 
 # Memory
 
-def test_publishers_wait_while_the_queues_are_full_and_lose_nothing(make_amqp):
+def test_queue_memory_limit_blocks_publishers_without_message_loss(make_amqp):
     amqp = make_amqp("martlet.amqp.queues.max.bytes=100000")
     sender, channel, events = connect(amqp), connect(amqp).channel(), []
     sender.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
@@ -280,7 +280,7 @@ def test_publishers_wait_while_the_queues_are_full_and_lose_nothing(make_amqp):
     assert [body for _, body in got] == bodies
 
 
-def test_a_transaction_counts_for_each_of_its_queues_and_keeps_no_publisher_waiting(make_amqp):
+def test_transaction_memory_is_charged_per_queue_and_does_not_block_publishers(make_amqp):
     amqp = make_amqp("martlet.amqp.queues.max.bytes=100000")
     wide, held, channel = (connect(amqp).channel() for _ in range(3))
     for _ in range(100):
@@ -302,7 +302,7 @@ def test_a_transaction_counts_for_each_of_its_queues_and_keeps_no_publisher_wait
     assert count(channel, "q") == 2
 
 
-def test_a_long_queue_keeps_no_other_channel_waiting(amqp, channel):
+def test_long_queue_does_not_starve_other_channels(amqp, channel):
     for name in "ab":
         publish(channel, declare(channel, name), *[name * 100_000] * 400)
     count(channel, "b")
@@ -314,7 +314,7 @@ def test_a_long_queue_keeps_no_other_channel_waiting(amqp, channel):
     assert count(channel, "a") > 100
 
 
-def test_publishes_that_meet_many_patterns_all_arrive_in_their_order(channel):
+def test_publish_order_is_preserved_with_many_topic_bindings(channel):
     declare(channel, "q")
     for number in range(200):
         channel.queue_bind("q", "amq.topic", f"{'*.' * 100}{number}")
@@ -324,7 +324,7 @@ def test_publishes_that_meet_many_patterns_all_arrive_in_their_order(channel):
     assert drain(channel, "q") == bodies
 
 
-def test_a_huge_message_between_other_commands_leaves_room_for_the_next(make_amqp):
+def test_huge_message_interleaved_with_other_frames_does_not_block_the_next_message(make_amqp):
     amqp = make_amqp("queued.max.request.bytes=2000000")
     channel, link = connect(amqp).channel(), opened(amqp)
     declare(channel, "q")
@@ -335,7 +335,7 @@ def test_a_huge_message_between_other_commands_leaves_room_for_the_next(make_amq
     until(lambda: count(channel, "q") == 2, 60)
 
 
-def test_a_consumer_that_does_not_read_leaves_the_messages_in_their_queue(amqp, channel):
+def test_messages_stay_queued_while_the_consumer_does_not_read_its_socket(amqp, channel):
     declare(channel, "q")
     link = opened(amqp)
     link.sendall(method(1, 60, 20, b"\0\0\x01q\0\x02\0\0\0\0"))
@@ -348,7 +348,7 @@ def test_a_consumer_that_does_not_read_leaves_the_messages_in_their_queue(amqp, 
     until(lambda: count(channel, "q") == 0)
 
 
-# Libraries on top
+# Higher-level libraries
 
 def test_kombu(amqp):
     with kombu.Connection(amqp.url, login_method="AMQPLAIN") as connection, connection.SimpleQueue("jobs") as queue:
@@ -358,7 +358,7 @@ def test_kombu(amqp):
         assert message.payload == {"number": 1} and queue.qsize() == 0
 
 
-def test_a_worker_of_celery_runs_a_task_and_answers_a_ping(amqp, tmp_path):
+def test_celery_worker_runs_a_task_and_answers_a_ping(amqp, tmp_path):
     (tmp_path / "tasks.py").write_text(
         f"import celery\napp = celery.Celery(broker='{amqp.url}', backend='rpc://')\n@app.task\ndef add(a, b):\n    return a + b\n")
     worker = subprocess.Popen([sys.executable, "-m", "celery", "-A", "tasks", "worker", "--pool=solo", "--events"], cwd=tmp_path)
@@ -370,7 +370,7 @@ def test_a_worker_of_celery_runs_a_task_and_answers_a_ping(amqp, tmp_path):
         worker.wait()
 
 
-def test_kombu_raises_the_prefetch_of_its_consumer_as_celery_does_for_jobs_that_wait(amqp, channel):
+def test_kombu_can_raise_consumer_prefetch_as_celery_does_for_eta_tasks(amqp, channel):
     publish(channel, declare(channel, "q"), "a", "b", "c")
     with kombu.Connection(amqp.url) as connection:
         own, held = connection.channel(), []

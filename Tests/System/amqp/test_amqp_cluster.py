@@ -1,4 +1,7 @@
-"""Clients of RabbitMQ on three nodes: each broker serves each queue, and queues keep their word when nodes die."""
+"""RabbitMQ clients on a three-node cluster.
+
+Every broker serves every queue, and delivery guarantees hold when nodes fail.
+"""
 import collections
 import contextlib
 import itertools
@@ -37,7 +40,7 @@ def cluster(shared_cluster):
     shared_cluster.hang_up()
 
 
-def test_the_management_api_of_each_broker_has_the_whole_cluster(cluster):
+def test_management_api_on_any_broker_covers_the_whole_cluster(cluster):
     leader, first, second = cluster.declare("managed")
     assert second.api.publish("managed", "a") and second.api.publish("managed", "b")
     channel = cluster.channel(first)
@@ -63,13 +66,13 @@ def numbers(*bounds):
 
 
 def publish(channel, key, bodies, exchange="", **properties):
-    """Returns when all are confirmed; raises if one was refused or had no queue."""
+    """Publishes the messages and waits for their confirms. Raises if a message is nacked or unroutable."""
     for body in bodies:
         channel.basic_publish(exchange, key, body, pika.BasicProperties(delivery_mode=2, **properties), mandatory=True)
 
 
-def refusal(call, *arguments, **options):
-    """The code with which the broker closes the channel, if it does."""
+def close_code(call, *arguments, **options):
+    """Returns the reply code if the call makes the broker close the channel, otherwise None."""
     try:
         call(*arguments, **options)
     except ChannelClosedByBroker as error:
@@ -81,16 +84,16 @@ class Consumer:
         self.channel, self.got, self.is_cancelled = channel, [], False
         channel.basic_qos(prefetch_count=prefetch)
         channel.add_on_cancel_callback(lambda _: setattr(self, "is_cancelled", True))
-        channel.basic_consume(queue, self._note, **options)
+        channel.basic_consume(queue, self._on_message, **options)
 
-    def _note(self, _, method, properties, body):
+    def _on_message(self, _, method, properties, body):
         self.got.append(Delivery(body.decode(), method, properties))
 
     def wait(self, condition):
         until(lambda: self.channel.connection.process_data_events(0.01) or condition())
 
     def bodies(self, count):
-        """Those of all deliveries so far, when there are at least `count`."""
+        """Waits for at least `count` deliveries and returns all bodies received so far."""
         self.wait(lambda: len(self.got) >= count or self.is_cancelled)
         assert not self.is_cancelled
         return [delivery.body for delivery in self.got]
@@ -120,10 +123,10 @@ def test_every_broker_serves_every_queue(cluster):
     assert channels[1].queue_purge("everywhere").method.message_count == 1
     channels[2].queue_delete("everywhere")
     consumer.wait(lambda: consumer.is_cancelled)
-    assert [refusal(channel.queue_declare, "everywhere", passive=True) for channel in channels] == [404] * 3
+    assert [close_code(channel.queue_declare, "everywhere", passive=True) for channel in channels] == [404] * 3
 
 
-def test_a_publish_elsewhere_follows_a_binding_as_soon_as_it_is_answered(cluster):
+def test_binding_applies_on_all_brokers_as_soon_as_bind_ok_arrives(cluster):
     channels = [cluster.channel(node) for node in cluster.nodes]
     channels[0].exchange_declare("routes", "topic", durable=True)
     channels[1].queue_declare("routed", durable=True)
@@ -136,7 +139,7 @@ def test_a_publish_elsewhere_follows_a_binding_as_soon_as_it_is_answered(cluster
     assert Consumer(channels[2], "routed").bodies(12) == numbers(12)
 
 
-def test_bindings_and_unfinished_messages_outlast_the_death_of_all_nodes(cluster):
+def test_bindings_and_unacked_messages_survive_killing_all_nodes(cluster):
     _, near, _ = cluster.declare("lasting")
     writer = cluster.channel(near)
     writer.exchange_declare("lasting", "direct", durable=True)
@@ -156,22 +159,22 @@ def test_bindings_and_unfinished_messages_outlast_the_death_of_all_nodes(cluster
 
 
 @pytest.mark.parametrize("name", ["", "mine"])
-def test_an_exclusive_queue_is_written_to_from_everywhere_and_read_by_its_owner(cluster, name):
+def test_exclusive_queue_accepts_publishes_from_any_broker_but_only_its_owner_consumes(cluster, name):
     home, *others = cluster.nodes
     owner = cluster.channel(home)
     queue = owner.queue_declare(name, exclusive=True).method.queue
     consumer = Consumer(owner, queue, auto_ack=True)
     for node in others:
         publish(cluster.channel(node), queue, [str(node.number)])
-        assert refusal(cluster.channel(node).queue_declare, queue, passive=True) == 405
-        assert refusal(cluster.channel(node).basic_get, queue) == 405
+        assert close_code(cluster.channel(node).queue_declare, queue, passive=True) == 405
+        assert close_code(cluster.channel(node).basic_get, queue) == 405
     assert consumer.bodies(2) == ["2", "3"]
     owner.connection.close()
     for node in others:
-        until(lambda: refusal(cluster.channel(node).queue_declare, queue, passive=True) == 404)
+        until(lambda: close_code(cluster.channel(node).queue_declare, queue, passive=True) == 404)
 
 
-def test_a_direct_reply_finds_its_way_from_another_broker(cluster):
+def test_direct_reply_to_works_across_brokers(cluster):
     cluster.declare("questions")
     server = Consumer(cluster.channel(cluster.nodes[0]), "questions", auto_ack=True)
     for asked, node in enumerate(cluster.nodes, 1):
@@ -197,7 +200,7 @@ def test_a_fanout_reaches_the_temporary_queues_of_all_brokers(cluster):
 
 
 @pytest.mark.parametrize("end", [kill, stop])
-def test_held_messages_stay_with_their_consumer_when_the_leader_goes(cluster, end):
+def test_unacked_messages_stay_with_their_consumer_after_leader_failover(cluster, end):
     queue = f"held-{end.__name__}"
     leader, near, far = cluster.declare(queue)
     writer = cluster.channel(far)
@@ -207,7 +210,7 @@ def test_held_messages_stay_with_their_consumer_when_the_leader_goes(cluster, en
 
     end(leader)
     publish(writer, queue, numbers(10, 15))
-    # The oldest go first: had the new leader taken the held ones back, they would be in front.
+    # Delivery is oldest first, so the unacked messages would arrive first if the new leader had requeued them.
     other = Consumer(cluster.channel(far), queue)
     assert other.bodies(10) == numbers(5, 15)
     other.acknowledge()
@@ -221,7 +224,7 @@ def test_held_messages_stay_with_their_consumer_when_the_leader_goes(cluster, en
     assert last.bodies(1) == ["15"] and last.got[0].method.redelivered
 
 
-def test_what_the_clients_of_a_dead_broker_had_is_given_up(cluster):
+def test_broker_failure_requeues_unacked_messages_and_deletes_exclusive_queues(cluster):
     _, victim, survivor = cluster.declare("orphans")
     channel = cluster.channel(victim)
     private = [channel.queue_declare(name, exclusive=True).method.queue for name in ("", "private")]
@@ -234,17 +237,17 @@ def test_what_the_clients_of_a_dead_broker_had_is_given_up(cluster):
     assert heir.bodies(6) == numbers(3, 6) + numbers(3)
     assert [delivery.method.redelivered for delivery in heir.got] == [False] * 3 + [True] * 3
     for queue in private:
-        until(lambda: refusal(cluster.channel(survivor).queue_declare, queue, passive=True) == 404)
+        until(lambda: close_code(cluster.channel(survivor).queue_declare, queue, passive=True) == 404)
     heir.channel.queue_declare("private", exclusive=True)
 
 
-def test_a_new_leader_lets_messages_expire_though_nobody_asks_for_them(cluster):
+def test_new_leader_expires_messages_without_consumers(cluster):
     cluster.declare("expired")
     leader, near, _ = cluster.declare("waiting", message_ttl=2000, dead_letter_exchange="", dead_letter_routing_key="expired")
     channel = cluster.channel(near)
     publish(channel, "waiting", numbers(5))
     leader.kill()
-    # A dead letter may come twice.
+    # A message may be dead-lettered twice.
     letters = Consumer(channel, "expired", auto_ack=True)
     letters.wait(lambda: {letter.body for letter in letters.got} == set(numbers(5)))
     for letter in letters.got:
@@ -253,7 +256,7 @@ def test_a_new_leader_lets_messages_expire_though_nobody_asks_for_them(cluster):
     until(lambda: channel.queue_declare("waiting", passive=True).method.message_count == 0)
 
 
-def test_the_consumer_of_a_stream_goes_on_with_a_new_leader(cluster):
+def test_stream_consumer_resumes_after_leader_failover(cluster):
     leader, near, far = cluster.declare("events", queue_type="stream")
     writer = cluster.channel(far)
     publish(writer, "events", numbers(8))
@@ -267,7 +270,7 @@ def test_the_consumer_of_a_stream_goes_on_with_a_new_leader(cluster):
     assert [delivery.properties.headers["x-stream-offset"] for delivery in reader.got] == list(range(15))
 
 
-def test_a_leader_that_has_stood_still_delivers_nothing_that_its_successor_has(cluster):
+def test_paused_leader_does_not_redeliver_messages_its_successor_delivered(cluster):
     leader, other, _ = cluster.declare("overslept")
     channel = cluster.channel(other)
     publish(channel, "overslept", numbers(3))
@@ -279,7 +282,8 @@ def test_a_leader_that_has_stood_still_delivers_nothing_that_its_successor_has(c
         assert successor.bodies(3) == numbers(3)
         successor.acknowledge()
         successor.channel.close()
-        # Its first heartbeat unfences the leader, perhaps before it has the metadata that names its successor.
+        # The old leader's first heartbeat unfences it, possibly before it receives the metadata that names the new
+        # leader.
         sleeper.acknowledge()
     finally:
         go_on(leader.process)
@@ -288,8 +292,11 @@ def test_a_leader_that_has_stood_still_delivers_nothing_that_its_successor_has(c
     assert sleeper.bodies(2) == ["0", "end"]
 
 
-class Storm:
-    """Publishers and workers that connect again whatever happens, and what they have seen. No body is published twice."""
+class ChaosWorkload:
+    """Publishers and workers that reconnect after any failure and record what they observe.
+
+    No body is published twice.
+    """
 
     QUEUES = {"storm-classic": {}, "storm-quorum": {"queue_type": "quorum", "delivery_limit": -1}}
     WINDOW, PREFETCH = 50, 10
@@ -299,8 +306,8 @@ class Storm:
         self.clock = itertools.count()
         self.is_publishing = self.is_working = True
         self.confirmed = set()
-        self.committed = {}  # body: when the first commit of its acknowledgement was answered
-        self.deliveries = []  # body, redelivered, a moment before the broker sent it, a moment after it came
+        self.committed = {}  # body -> time of the first commit-ok that covered its ack
+        self.deliveries = []  # (body, redelivered, a time before the broker sent it, a time after it arrived)
         self.without_credit = []
         self.progress = collections.Counter()  # by client
         self.mishaps = collections.Counter()
@@ -309,11 +316,11 @@ class Storm:
             cluster.declare(queue, **arguments)
         cluster.hang_up()
         for node in cluster.nodes:
-            self._begin(self.publishers, f"publisher {node.number}", self._publish, node)
+            self._spawn(self.publishers, f"publisher {node.number}", self._publish, node)
             for queue in self.QUEUES:
-                self._begin(self.workers, f"worker {node.number} of {queue}", self._work, node, queue)
+                self._spawn(self.workers, f"worker {node.number} of {queue}", self._work, node, queue)
 
-    def _begin(self, threads, name, target, *arguments):
+    def _spawn(self, threads, name, target, *arguments):
         threads.append(threading.Thread(target=target, name=name, args=(name, *arguments), daemon=True))
         threads[-1].start()
 
@@ -325,7 +332,7 @@ class Storm:
     def _publish_on_one_connection(self, name, node):
         unanswered, tags = {}, itertools.count(1)
 
-        def answered(frame):
+        def on_confirm(frame):
             answer = frame.method
             for tag in [tag for tag in unanswered if tag <= answer.delivery_tag] if answer.multiple else [answer.delivery_tag]:
                 body = unanswered.pop(tag)
@@ -348,7 +355,7 @@ class Storm:
 
         def opened(channel):
             channel.add_on_close_callback(lambda *_: connection.is_open and connection.close())
-            channel.confirm_delivery(answered, lambda _: send(channel))
+            channel.confirm_delivery(on_confirm, lambda _: send(channel))
 
         def ended(*_):
             connection.ioloop.stop()
@@ -367,11 +374,12 @@ class Storm:
                 time.sleep(0.1)
 
     def _work_on(self, channel, name, queue):
-        # When each unit of credit was given: a delivery that uses it was sent later, however long it lay in a socket.
+        # Record when each unit of prefetch credit was granted. The delivery that uses it was sent after that time, no
+        # matter how long it sat in a socket buffer.
         began, held = next(self.clock), []
         credit = collections.deque([began] * self.PREFETCH)
 
-        def note(_, method, __, body):
+        def on_message(_, method, __, body):
             if not credit:
                 self.without_credit.append(body.decode())
             self.deliveries.append((body.decode(), method.redelivered, credit.popleft() if credit else began, next(self.clock)))
@@ -379,7 +387,7 @@ class Storm:
 
         channel.tx_select()
         channel.basic_qos(prefetch_count=self.PREFETCH)
-        channel.basic_consume(queue, note)
+        channel.basic_consume(queue, on_message)
         while self.is_working and channel.consumer_tags:
             channel.connection.process_data_events(0.1)
             if held:
@@ -391,8 +399,8 @@ class Storm:
                 self.progress[name] += 1
                 held.clear()
 
-    def recover(self):
-        """Waits until each client has got something done."""
+    def wait_for_progress(self):
+        """Waits until every client has made progress."""
         before = self.progress.copy()
         for client in self.publishers + self.workers:
             until(lambda: self.progress[client.name] > before[client.name] or not client.is_alive(), what=f"{client.name} goes on")
@@ -408,7 +416,7 @@ class Storm:
             until(lambda: not self.lost())
         self.is_working = False
         until(lambda: not any(thread.is_alive() for thread in self.workers), what="each commit is answered")
-        # What was left, or would come back only now.
+        # Drain the remaining messages, including any that are only redelivered now.
         channel = self.cluster.channel(self.cluster.nodes[0])
         for queue in self.QUEUES:
             before = next(self.clock)
@@ -418,7 +426,7 @@ class Storm:
             self.deliveries += [
                 (body, method.redelivered, before, next(self.clock)) for body, method, _ in rest.got if body != "end"]
 
-    def faults(self):
+    def violations(self):
         found = {"confirmed and lost": sorted(self.lost()), "came after its commit": [], "came again without the mark": [],
                  "came beyond the prefetch": self.without_credit}
         first_came, unmarked = {}, set()
@@ -434,10 +442,10 @@ class Storm:
 
 
 @pytest.mark.release
-def test_a_storm_loses_nothing_and_repeats_nothing_in_secret(tmp_path):
+def test_random_faults_cause_no_message_loss_or_unflagged_redelivery(tmp_path):
     seed = int(os.environ.get("MARTLET_SEED", random.randrange(1 << 32)))
     print(f"MARTLET_SEED={seed}")
-    chance, cluster, storm = random.Random(seed), AmqpCluster(tmp_path, has_links=True), None
+    rng, cluster, chaos = random.Random(seed), AmqpCluster(tmp_path, has_links=True), None
     for node in cluster.nodes:
         node.settings |= SHORT_SESSION
     troubles = {
@@ -445,24 +453,24 @@ def test_a_storm_loses_nothing_and_repeats_nothing_in_secret(tmp_path):
         "pause": (lambda node: pause(node.process), lambda node: go_on(node.process))}
     try:
         cluster.start()
-        storm = Storm(cluster)
-        storm.recover()
+        chaos = ChaosWorkload(cluster)
+        chaos.wait_for_progress()
         deadline, deck = time.monotonic() + STORM_SECONDS, []
         while time.monotonic() < deadline:
-            deck = deck or [*chance.sample(list(troubles), len(troubles)), "kill"]
-            # Shorter than a broker's session, or longer.
-            trouble, node, seconds = deck.pop(), chance.choice(cluster.nodes), chance.uniform(0.2, 6 if STORM_SECONDS > 60 else 4)
-            print(f"{time.strftime('%T', time.gmtime())} at {next(storm.clock)}: {trouble} of node {node.number}, {seconds:.1f} s")
+            deck = deck or [*rng.sample(list(troubles), len(troubles)), "kill"]
+            # The fault may be shorter or longer than the broker session timeout.
+            trouble, node, seconds = deck.pop(), rng.choice(cluster.nodes), rng.uniform(0.2, 6 if STORM_SECONDS > 60 else 4)
+            print(f"{time.strftime('%T', time.gmtime())} at {next(chaos.clock)}: {trouble} of node {node.number}, {seconds:.1f} s")
             begin, end = troubles[trouble]
             begin(node)
             time.sleep(seconds)
             end(node)
             cluster.settle()
-            storm.recover()
-        storm.finish()
-        print(f"{len(storm.confirmed)} confirmed, {len(storm.deliveries)} deliveries; {dict(storm.mishaps)}")
-        assert not (faults := storm.faults()), str(faults)
+            chaos.wait_for_progress()
+        chaos.finish()
+        print(f"{len(chaos.confirmed)} confirmed, {len(chaos.deliveries)} deliveries; {dict(chaos.mishaps)}")
+        assert not (faults := chaos.violations()), str(faults)
     finally:
-        if storm:
-            storm.is_publishing = storm.is_working = False
+        if chaos:
+            chaos.is_publishing = chaos.is_working = False
         cluster.end()

@@ -1,4 +1,4 @@
-"""The commands for those who come from RabbitMQ: queues, exchanges, users, connections, and files of definitions."""
+"""CLI commands for RabbitMQ users: queues, exchanges, users, connections and definitions files."""
 import base64
 import hashlib
 import json
@@ -33,7 +33,7 @@ def log_in(broker, user, password, host="/"):
     return connect(broker, credentials=pika.PlainCredentials(user, password), virtual_host=host)
 
 
-def test_queues_of_any_name_kind_and_virtual_host(amqp, channel):
+def test_queue_commands_accept_any_name_type_and_virtual_host(amqp, channel):
     martlet(amqp, "amqp", "vhost", "add", "shop")
     martlet(amqp, "queue", "declare", "-p", "shop", ODD, "other", "--type", "quorum", "--arg", "x-max-length=9")
     martlet(amqp, "queue", "declare", "events", "--type", "stream")
@@ -64,7 +64,7 @@ def test_queues_of_any_name_kind_and_virtual_host(amqp, channel):
     assert [queue["name"] for queue in listed(amqp, "queue", "list")] == ["tried", "other"]
 
 
-def test_exchanges_route_as_the_manual_says(amqp, channel, tmp_path):
+def test_exchange_commands_route_as_documented(amqp, channel, tmp_path):
     done = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/queues.md")
     message = json.loads(done.stdout.splitlines()[0])
     assert (message["key"], message["value"], message["properties"]["content_type"]) == ("eu.paid", "17", "text/plain")
@@ -87,7 +87,7 @@ def test_exchanges_route_as_the_manual_says(amqp, channel, tmp_path):
     assert "orders" not in martlet(amqp, "exchange", "list").stdout
 
 
-def test_users_their_rights_and_their_connections(amqp):
+def test_user_permission_and_connection_commands(amqp):
     assert failure(amqp, "amqp", "user", "set", "ann", "secret")[0] == 2
     password = martlet(amqp, "amqp", "user", "set", "ann", "--tags", "monitoring").stdout.strip()
     martlet(amqp, "amqp", "rights", "set", "ann", ".*", ".*", ".*")
@@ -120,7 +120,7 @@ def test_users_their_rights_and_their_connections(amqp):
     martlet(amqp, "amqp", "policy", "delete", "--operator", "most")
 
 
-def test_a_plain_queue_needs_no_right_on_the_cluster(guarded):
+def test_plain_queue_commands_need_no_cluster_acl(guarded):
     def alice(*words, code=0):
         return run(guarded.address, "alice", *words, code=code)
     for kind in ["--topic", "--group"]:
@@ -135,7 +135,7 @@ def test_a_plain_queue_needs_no_right_on_the_cluster(guarded):
 
 
 def definitions():
-    """As RabbitMQ 3 writes them."""
+    """Returns definitions in the format that RabbitMQ 3 exports."""
     hashed = base64.b64encode(b"salt" + hashlib.sha256(b"saltsecret").digest()).decode()
     return {
         "rabbit_version": "3.8.9",
@@ -179,29 +179,29 @@ def test_definitions_are_planned_imported_and_exported(amqp, tmp_path):
     assert done.returncode == 1 and "1 failed" in done.stderr and "did you mean exchanges?" in done.stdout
 
 
-def edited(value, chance):
-    """The JSON of `value`, with what people and their editors put between its tokens."""
+def to_lenient_json(value, rng):
+    """Serializes `value` as JSON with the comments, whitespace and trailing commas found in manually edited files."""
     def filler():
-        return chance.choice(["", "", " ", "\r\n", "\t", "\xa0", ' // a "b\n', "/* ], */", "/***/", "# {\r\n"])
+        return rng.choice(["", "", " ", "\r\n", "\t", "\xa0", ' // a "b\n', "/* ], */", "/***/", "# {\r\n"])
     if not isinstance(value, dict | list):
-        return filler() + json.dumps(value, ensure_ascii=chance.random() < 0.5) + filler()
+        return filler() + json.dumps(value, ensure_ascii=rng.random() < 0.5) + filler()
     is_list = isinstance(value, list)
-    parts = [edited(each, chance) + ("" if is_list else ":" + edited(value[each], chance)) for each in value]
-    text = ",".join(parts) + chance.choice(["", ","] if parts else [""]) + filler()
+    parts = [to_lenient_json(each, rng) + ("" if is_list else ":" + to_lenient_json(value[each], rng)) for each in value]
+    text = ",".join(parts) + rng.choice(["", ","] if parts else [""]) + filler()
     return filler() + (f"[{text}]" if is_list else f"{{{text}}}") + filler()
 
 
-def test_an_edited_file_means_the_same_and_a_damaged_one_is_refused_with_its_place(amqp, tmp_path):
-    path, chance = tmp_path / "edited.json", random.Random(1)
+def test_import_accepts_lenient_json_and_reports_the_position_of_syntax_errors(amqp, tmp_path):
+    path, rng = tmp_path / "edited.json", random.Random(1)
     for encoding in ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"]:
-        names = ["q" + "".join(chance.choices(["//", "/*", "*/", "#", ",]", ",}", '"', "\\", "é", "\xa0"], k=4)) for _ in range(30)]
-        banner = chance.choice(["", 'Exporting definitions in JSON to a file at "-" ...\r\n'])
-        text = banner + edited({"queues": [{"name": name, "arguments": {}} for name in names], "users": []}, chance)
+        names = ["q" + "".join(rng.choices(["//", "/*", "*/", "#", ",]", ",}", '"', "\\", "é", "\xa0"], k=4)) for _ in range(30)]
+        banner = rng.choice(["", 'Exporting definitions in JSON to a file at "-" ...\r\n'])
+        text = banner + to_lenient_json({"queues": [{"name": name, "arguments": {}} for name in names], "users": []}, rng)
         path.write_bytes(text.encode(encoding))
         assert [step["name"] for step in listed(amqp, "amqp", "import", path, "--dry-run")] == names
         for _ in range(4):
-            at = chance.randrange(len(text))
-            path.write_text(text[:at] + chance.choice('"\\/*,\n]') + chance.choice(["", text[at + 1:]]))
+            at = rng.randrange(len(text))
+            path.write_text(text[:at] + rng.choice('"\\/*,\n]') + rng.choice(["", text[at + 1:]]))
             code, errors = failure(amqp, "amqp", "import", path, "--dry-run")
             assert code == 0 or code == 2 and ", column " in errors, errors
     for text, place in [('{"queues": [\r\n {"name": "é" "x": 1}]}', "line 2, column 15"), ('{"queues": [,]}', "line 1, column 13"),
@@ -210,7 +210,7 @@ def test_an_edited_file_means_the_same_and_a_damaged_one_is_refused_with_its_pla
         assert place in failure(amqp, "amqp", "import", "-", input=text)[1]
 
 
-def test_a_command_of_rabbitmq_gets_the_name_of_ours():
+def test_rabbitmq_command_suggests_the_martlet_equivalent():
     for typed, ours in {
         "list_queues name messages": "queue list", "rabbitmqctl add_user ann secret": "amqp user set",
         "rabbitmqctl -n rabbit@a -p shop purge_queue jobs": "queue purge", "amqp set_permissions": "amqp rights set",
@@ -222,7 +222,7 @@ def test_a_command_of_rabbitmq_gets_the_name_of_ours():
         assert done.returncode == 2 and f"martlet {ours} does that" in done.stderr and "secret" not in done.stderr, typed
 
 
-def test_requests_and_responses_may_be_longer_than_a_string_of_the_protocol(amqp):
+def test_requests_and_responses_may_exceed_the_protocol_string_limit(amqp):
     bindings = [{"source": "amq.direct", "destination": "jobs", "routing_key": f"{number}" + "€" * 70} for number in range(300)]
     martlet(amqp, "amqp", "import", "-", "-y", input=json.dumps({"queues": [{"name": "jobs"}], "bindings": bindings}))
     saved = json.loads(martlet(amqp, "amqp", "export").stdout)

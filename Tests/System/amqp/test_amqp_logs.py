@@ -1,4 +1,7 @@
-"""What AMQP has from the log and the metadata: restarts, Kafka's clients on the same queue, users, rights, policies, TLS."""
+"""AMQP features built on the log and cluster metadata.
+
+Covers restarts, Kafka clients on the same queue, users, permissions, policies and TLS.
+"""
 import collections
 import json
 import ssl
@@ -19,19 +22,19 @@ from tls_fixtures import certificates  # noqa: F401
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 
-def start_again(broker):
+def restart(broker):
     broker.log.unlink()
     broker.start()
     until(lambda: " started " in broker.log.read_text())
     return connect(broker).channel()
 
 
-def taken(channel, queue):
+def get_message(channel, queue):
     return until(lambda: (got := channel.basic_get(queue, auto_ack=True))[0] and got)
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
-def test_definitions_and_confirmed_messages_outlive_the_process_and_acknowledged_ones_do_not(amqp, channel, end):
+def test_definitions_and_confirmed_messages_survive_restart_but_acked_messages_do_not(amqp, channel, end):
     channel.exchange_declare("orders", "topic", durable=True)
     for queue in ["a.b", "a_b", "no topic/has this name é"]:
         channel.queue_bind(declare(channel, queue, max_priority=3), "orders", "#")
@@ -45,8 +48,8 @@ def test_definitions_and_confirmed_messages_outlive_the_process_and_acknowledged
     assert channel.basic_get("a.b")[2] == b"held"
     getattr(amqp, end)()
 
-    channel = start_again(amqp)
-    method, _, body = taken(channel, "a.b")
+    channel = restart(amqp)
+    method, _, body = get_message(channel, "a.b")
     assert (body, method.redelivered, method.exchange, method.routing_key) == (b"held", True, "orders", "new")
     channel.queue_declare("own", exclusive=True)
     channel.basic_publish("orders", "later", "last")
@@ -54,23 +57,23 @@ def test_definitions_and_confirmed_messages_outlive_the_process_and_acknowledged
     assert count(channel, "a_b") == count(channel, "no topic/has this name é") == 5
 
 
-def test_definitions_join_a_metadata_log_that_apache_kafka_has_written(make_broker_on, tmp_path):
+def test_definitions_are_stored_in_a_metadata_log_written_by_apache_kafka(make_broker_on, tmp_path):
     port = free_port()
     broker = make_broker_on(recorded.unpack("data-clean", tmp_path), *SETTINGS, f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}")
     until(lambda: " started " in broker.log.read_text())
     broker.amqp_port = port
     channel = connect(broker).channel()
-    # Enough for a snapshot.
+    # Enough definitions to trigger a metadata snapshot.
     for number in range(20):
         channel.queue_bind(declare(channel, f"q{number}"), "amq.direct", "k")
     until(lambda: "wrote a metadata snapshot" in broker.log.read_text())
     broker.stop()
-    channel = start_again(broker)
+    channel = restart(broker)
     channel.basic_publish("amq.direct", "k", "kept")
     assert drain(channel, "q0") == drain(channel, "q19") == ["kept"]
 
 
-def test_messages_expire_into_dead_letters_after_a_start_though_no_client_comes(amqp, channel):
+def test_expired_messages_are_dead_lettered_after_restart_without_clients(amqp, channel):
     declare(channel, "dead")
     channel.confirm_delivery()
     publish(channel, declare(channel, "wait", dead_letter_exchange="", dead_letter_routing_key="dead"), "late", expiration="1500")
@@ -79,7 +82,7 @@ def test_messages_expire_into_dead_letters_after_a_start_though_no_client_comes(
     until(lambda: martlet(amqp, "consume", "queue.dead", "--offset", "start", "-e", check=False).stdout.startswith("late\n"))
 
 
-def test_clients_of_kafka_read_write_and_work_on_the_same_queue(amqp, channel):
+def test_kafka_producers_consumers_and_share_consumers_use_the_same_queue(amqp, channel):
     channel.confirm_delivery()
     publish(channel, declare(channel, "jobs"), "first", "second")
     assert martlet(amqp, "consume", "queue.jobs", "--offset", "start", "-e", "-f", "%k %s\\n").stdout == "jobs first\njobs second\n"
@@ -89,7 +92,7 @@ def test_clients_of_kafka_read_write_and_work_on_the_same_queue(amqp, channel):
     worker.close()
     kcat(amqp, "queue.jobs", "expired\n", "-H", "martlet-ttl=0")
     kcat(amqp, "queue.jobs", "committed\n", "-z", "gzip", "-H", "from=kafka", "-X", "transactional.id=t")
-    method, properties, body = taken(channel, "jobs")
+    method, properties, body = get_message(channel, "jobs")
     assert (body, method.exchange, method.routing_key) == (b"committed", "", "jobs")
     assert (properties.headers, properties.delivery_mode) == ({"from": "kafka"}, 2)
 
@@ -105,14 +108,14 @@ def test_clients_of_kafka_read_write_and_work_on_the_same_queue(amqp, channel):
         declare(channel, "plain")
 
 
-def test_done_messages_leave_the_log(amqp, channel):
+def test_acked_messages_are_deleted_from_the_log(amqp, channel):
     publish(channel, declare(channel, "jobs"), *"abc")
     martlet(amqp, "topic", "set", "queue.jobs", "martlet.queue.keep.ms=0")
     assert channel.basic_get("jobs", auto_ack=True)[2] == b"a"
     until(lambda: martlet(amqp, "consume", "queue.jobs", "--offset", "start", "-e").stdout == "b\nc\n")
 
 
-def test_a_stream_is_read_from_anywhere_and_keeps_all(channel):
+def test_stream_retains_messages_and_is_readable_from_any_offset(channel):
     channel.queue_declare("s", durable=True, arguments={"x-queue-type": "stream"})
     channel.confirm_delivery()
     for number in range(5):
@@ -126,34 +129,34 @@ def test_a_stream_is_read_from_anywhere_and_keeps_all(channel):
     assert ["".join(body for _, body in each) for each in got] == [bodies for _, bodies in wanted]
 
 
-def test_an_exchange_by_hash_keeps_keys_together_and_follows_the_weights(channel):
+def test_consistent_hash_exchange_keeps_keys_stable_and_respects_weights(channel):
     channel.exchange_declare("x", "x-consistent-hash")
 
-    def places():
+    def queue_by_key():
         for key in range(600):
             channel.basic_publish("x", str(key), str(key))
         return {key: queue for queue in "abc" for key in drain(channel, declare(channel, queue, temporary=True))}
     for queue, weight in ["a1", "b3"]:
         channel.queue_bind(declare(channel, queue, temporary=True), "x", weight)
-    before = places()
+    before = queue_by_key()
     assert len(before) == 600 and 110 < collections.Counter(before.values())["a"] < 190
     channel.queue_bind("c", "x", "1")
-    assert {queue for key, queue in places().items() if before[key] != queue} == {"c"}
+    assert {queue for key, queue in queue_by_key().items() if before[key] != queue} == {"c"}
     with pytest.raises(ChannelClosedByBroker, match="must be an integer"):
         channel.queue_bind("a", "x", "many")
 
 
-def test_a_channel_that_holds_a_message_too_long_is_closed(make_amqp):
+def test_consumer_timeout_closes_the_channel(make_amqp):
     connection = connect(make_amqp("martlet.amqp.consumer.timeout.ms=200"))
     channel = connection.channel()
     publish(channel, declare(channel, "q"), "job")
     assert channel.basic_get("q")[2] == b"job"
     with pytest.raises(ChannelClosedByBroker, match="delivery acknowledgement on channel 1 timed out"):
         until(lambda: channel.basic_qos())
-    assert taken(connection.channel(), "q")[0].redelivered
+    assert get_message(connection.channel(), "q")[0].redelivered
 
 
-def test_publishers_wait_for_room_on_the_disk_and_others_go_on(make_amqp):
+def test_disk_alarm_blocks_only_publishers(make_amqp):
     amqp = make_amqp(f"martlet.disk.reserve.bytes={1 << 60}")
     sender, channel, reasons = connect(amqp), connect(amqp).channel(), []
     sender.add_on_connection_blocked_callback(lambda _, frame: reasons.append(frame.method.reason))
@@ -165,7 +168,7 @@ def test_publishers_wait_for_room_on_the_disk_and_others_go_on(make_amqp):
     declare(own, "goes on")
 
 
-def test_a_large_message_for_many_queues_reaches_each_though_only_some_batches_fit_at_once(amqp, channel):
+def test_large_fanout_message_reaches_every_queue_when_not_all_batches_fit_in_memory(amqp, channel):
     for number in range(12):
         channel.queue_bind(declare(channel, f"q{number}"), "amq.fanout")
     channel.confirm_delivery()
@@ -173,7 +176,7 @@ def test_a_large_message_for_many_queues_reaches_each_though_only_some_batches_f
     assert [count(channel, f"q{number}") for number in range(12)] == [1] * 12
 
 
-def test_users_have_their_rights_in_their_virtual_hosts(amqp, channel):
+def test_permissions_are_enforced_per_virtual_host(amqp, channel):
     password = martlet(amqp, "user", "create", "alice").stdout.strip()
 
     def alice(host="shop", secret=password):
@@ -204,7 +207,7 @@ def test_users_have_their_rights_in_their_virtual_hosts(amqp, channel):
     assert [queue["topic"] for queue in json.loads(martlet(amqp, "queue", "list", "-o", "json").stdout)] == ["queue.mine"]
 
 
-def test_a_policy_holds_for_queues_that_are_there_and_is_exported_with_them(amqp, channel):
+def test_policy_applies_to_existing_queues_and_is_exported_with_them(amqp, channel):
     channel.exchange_declare("dead", "fanout", durable=True)
     channel.queue_bind(declare(channel, "letters"), "dead", "k", {"n": 1.5})
     channel.queue_bind(declare(channel, temporary=True), "dead")
@@ -225,7 +228,7 @@ def test_a_policy_holds_for_queues_that_are_there_and_is_exported_with_them(amqp
     until(lambda: count(channel, "jobs") == 0)
 
 
-def test_a_certificate_logs_in_by_tls(make_broker, certificates):
+def test_tls_client_certificate_authenticates_with_sasl_external(make_broker, certificates):
     port = free_port()
     broker = make_broker(f"martlet.amqp.listeners=AMQPS://localhost:{port}", f"ssl.keystore.location={certificates}/broker.pem",
                          f"ssl.truststore.location={certificates}/ca.pem", "listener.name.amqps.ssl.client.auth=requested")
@@ -234,13 +237,13 @@ def test_a_certificate_logs_in_by_tls(make_broker, certificates):
     context = ssl.create_default_context(cafile=f"{certificates}/ca.pem")
     context.verify_flags = ssl.VERIFY_DEFAULT
 
-    def secure(**parameters):
+    def tls_channel(**parameters):
         options = pika.SSLOptions(context, "localhost")
         return pika.BlockingConnection(pika.ConnectionParameters("localhost", port, ssl_options=options, **parameters)).channel()
-    guest = secure()
+    guest = tls_channel()
     assert count(guest, declare(guest, "r")) == 0
     context.load_cert_chain(f"{certificates}/client.crt", f"{certificates}/client.key")
-    channel = secure(credentials=pika.credentials.ExternalCredentials())
+    channel = tls_channel(credentials=pika.credentials.ExternalCredentials())
     declare(channel, "q")
     with pytest.raises(ChannelClosedByBroker, match="configure access to queue 'r'"):
         declare(channel, "r")

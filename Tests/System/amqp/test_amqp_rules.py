@@ -1,4 +1,4 @@
-"""Fine rules of AMQP queues, as RabbitMQ 4.2 has them: expiry by policies, dead letters, limits, consumers and arguments."""
+"""AMQP queue edge cases that match RabbitMQ 4.2: policy TTLs, dead-lettering, limits, consumers and arguments."""
 import re
 import struct
 
@@ -13,7 +13,7 @@ from share_groups import martlet
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 
-def quorum(channel, name, **arguments):
+def declare_quorum(channel, name, **arguments):
     arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
     return channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"} | arguments).method.queue
 
@@ -22,7 +22,7 @@ def reject(channel, queue):
     channel.basic_reject(until(lambda: channel.basic_get(queue)[0]).delivery_tag, requeue=False)
 
 
-def test_the_time_to_live_of_a_policy_spares_the_messages_that_were_there(amqp, channel):
+def test_policy_ttl_does_not_apply_to_existing_messages(amqp, channel):
     publish(channel, declare(channel, "q"), "old", "older")
     count(channel, "q")
     martlet(amqp, "amqp", "policy", "set", "p", "^q$", '{"message-ttl": 0, "max-length": 1}')
@@ -32,15 +32,15 @@ def test_the_time_to_live_of_a_policy_spares_the_messages_that_were_there(amqp, 
     assert drain(channel, "q") == []
 
 
-def test_a_policy_passes_over_queues_that_lack_one_of_its_keys(amqp, channel):
-    for queue in [declare(channel, "classic"), quorum(channel, "quorum")]:
+def test_policy_skips_queue_types_that_do_not_support_one_of_its_keys(amqp, channel):
+    for queue in [declare(channel, "classic"), declare_quorum(channel, "quorum")]:
         publish(channel, queue, *"ab")
     martlet(amqp, "amqp", "policy", "set", "p", "", '{"delivery-limit": 3, "max-length": 1}')
     until(lambda: count(channel, "quorum") == 1)
     assert count(channel, "classic") == 2
 
 
-def test_the_deaths_that_a_client_publishes_do_not_count(channel):
+def test_client_supplied_x_death_headers_are_ignored(channel):
     declare(channel, "q", dead_letter_exchange="", dead_letter_routing_key=declare(channel, "dead"))
     headers = {"CC": ["other"], "x-first-death-queue": "other", "x-death": [{"queue": "q", "reason": "rejected", "count": 7}]}
     publish(channel, "q", "a", headers=headers)
@@ -49,8 +49,8 @@ def test_the_deaths_that_a_client_publishes_do_not_count(channel):
     assert (got["x-death"][0]["count"], got["x-first-death-queue"], got["CC"]) == (1, "q", ["other"])
 
 
-def test_a_dead_letter_that_must_arrive_waits_for_room_and_comes_once_to_each_queue(amqp, channel):
-    quorum(channel, "q", dead_letter_exchange="amq.fanout", dead_letter_strategy="at-least-once", overflow="reject-publish")
+def test_at_least_once_dead_lettering_waits_for_capacity_and_delivers_once_per_queue(amqp, channel):
+    declare_quorum(channel, "q", dead_letter_exchange="amq.fanout", dead_letter_strategy="at-least-once", overflow="reject-publish")
     publish(channel, declare(channel, "full", max_length=1, overflow="reject-publish"), "first")
     publish(channel, "q", "letter")
     reject(channel, "q")
@@ -63,7 +63,7 @@ def test_a_dead_letter_that_must_arrive_waits_for_room_and_comes_once_to_each_qu
 
 
 @pytest.mark.parametrize("temporary", [False, True], ids=["log", "memory"])
-def test_a_full_queue_drops_the_message_that_would_leave_next(channel, temporary):
+def test_overflow_drops_the_head_of_a_priority_queue(channel, temporary):
     channel.confirm_delivery()
     declare(channel, "q", temporary, max_priority=5, max_length=2)
     for priority in [1, 5, 3]:
@@ -71,7 +71,7 @@ def test_a_full_queue_drops_the_message_that_would_leave_next(channel, temporary
     assert drain(channel, "q") == ["3", "1"]
 
 
-def test_a_burst_that_a_consumer_has_room_for_is_not_rejected(amqp, channel):
+def test_burst_within_consumer_capacity_is_not_rejected(amqp, channel):
     got = consume(channel, declare(channel, "q", max_length=1, overflow="reject-publish"))
     empty = method(1, 60, 40, b"\0\0\0\x01q\0") + struct.pack(">BHIHHQH", 2, 1, 14, 60, 0, 0, 0) + b"\xce"
     with opened(amqp) as link:
@@ -79,8 +79,8 @@ def test_a_burst_that_a_consumer_has_room_for_is_not_rejected(amqp, channel):
         assert pump(channel.connection, lambda: len(got) == 50)
 
 
-def test_a_consumer_of_higher_priority_waits_until_the_active_one_holds_nothing(amqp, channel):
-    first = consume(channel, quorum(channel, "q", single_active_consumer=True))
+def test_higher_priority_consumer_waits_until_the_active_consumer_has_acked_everything(amqp, channel):
+    first = consume(channel, declare_quorum(channel, "q", single_active_consumer=True))
     publish(channel, "q", "a")
     pump(channel.connection, lambda: first)
     second = consume(channel.connection.channel(), "q", arguments={"x-priority": 5})
@@ -90,7 +90,7 @@ def test_a_consumer_of_higher_priority_waits_until_the_active_one_holds_nothing(
     assert pump(channel.connection, lambda: second)[0][1] == "b"
 
 
-def test_a_queue_has_its_own_time_for_acknowledgements(channel):
+def test_consumer_timeout_can_be_set_per_queue(channel):
     for queue in [declare(channel, "usual"), declare(channel, "hasty", consumer_timeout=200)]:
         publish(channel, queue, "job")
         assert channel.basic_get(queue)[2] == b"job"
@@ -99,7 +99,7 @@ def test_a_queue_has_its_own_time_for_acknowledgements(channel):
 
 
 @pytest.mark.parametrize("kind", ["x-random", "x-local-random", "x-modulus-hash"])
-def test_an_exchange_that_chooses_gives_each_message_to_one_queue(channel, kind):
+def test_random_and_modulus_hash_exchanges_route_each_message_to_one_queue(channel, kind):
     channel.exchange_declare("x", kind)
     for queue in "ab":
         channel.queue_bind(declare(channel, queue, temporary=True), "x", "")
@@ -108,13 +108,13 @@ def test_an_exchange_that_chooses_gives_each_message_to_one_queue(channel, kind)
     assert count(channel, "a") + count(channel, "b") == 100 and 20 < count(channel, "a") < 80
 
 
-def test_wrong_arguments_are_refused(channel):
+def test_invalid_queue_and_consumer_arguments_are_rejected(channel):
     declare(channel, "one", single_active_consumer=True)
     for act, text in [
         (lambda c: declare(c, "q", single_active_consumer="true"), "{unacceptable_type,longstr}; expected true or false"),
         (lambda c: declare(c, "q", max_length=-1), "{value_negative,-1}; expected at least 0"),
-        (lambda c: quorum(c, "q", dead_letter_strategy="twice"), "invalid_dlx_strategy"),
-        (lambda c: quorum(c, "q", queue_mode="lazy"), "of queue type rabbit_quorum_queue"),
+        (lambda c: declare_quorum(c, "q", dead_letter_strategy="twice"), "invalid_dlx_strategy"),
+        (lambda c: declare_quorum(c, "q", queue_mode="lazy"), "of queue type rabbit_quorum_queue"),
         (lambda c: consume(c, "one", arguments={"x-priority": "1"}), "expected integer, got longstr"),
         (lambda c: consume(c, "one", arguments={"x-stream-offset": "first"}), "of queue type rabbit_classic_queue"),
         (lambda c: consume(c, "one", exclusive=True), "in exclusive use"),
@@ -123,7 +123,7 @@ def test_wrong_arguments_are_refused(channel):
             act(channel.connection.channel())
 
 
-def test_an_exchange_by_hash_tells_headers_of_bytes_apart(channel):
+def test_consistent_hash_exchange_distinguishes_binary_headers(channel):
     channel.exchange_declare("x", "x-consistent-hash", arguments={"hash-header": "h"})
     for queue in "ab":
         channel.queue_bind(declare(channel, queue, temporary=True), "x", "1")
@@ -132,7 +132,7 @@ def test_an_exchange_by_hash_tells_headers_of_bytes_apart(channel):
     assert 20 < count(channel, "a") < 80
 
 
-def test_a_reply_address_is_found_as_long_as_its_channel_waits(channel):
+def test_direct_reply_to_address_exists_until_its_channel_closes(channel):
     requester = channel.connection.channel()
     consume(requester, "amq.rabbitmq.reply-to", auto_ack=True)
     publish(requester, declare(channel, "calls"), "question", reply_to="amq.rabbitmq.reply-to")

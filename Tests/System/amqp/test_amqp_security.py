@@ -1,4 +1,7 @@
-"""A secured node is secured on its AMQP and management ports too: guest, the console login, the audit log and open ports."""
+"""Securing a node also secures its AMQP and management ports.
+
+Covers the guest user, the console login, the audit log and open ports.
+"""
 import http.client
 import json
 import os
@@ -26,7 +29,10 @@ SASL = "a second listener with SASL"
 
 @pytest.fixture
 def start(make_broker_on, tmp_path):
-    """Starts the node, or restarts it with other settings. Its first Kafka listener stays open, for the commands of the test."""
+    """Starts the node, or restarts it with new settings.
+
+    The first Kafka listener stays unauthenticated so that the test can run CLI commands.
+    """
     node = make_broker_on(tmp_path / "data")
 
     def restart(*settings):
@@ -47,7 +53,10 @@ def start(make_broker_on, tmp_path):
 
 @pytest.fixture
 def released_data(tmp_path):
-    """The log directory of a release without a guest policy, with the AMQP queue `jobs`. Request it before `start`."""
+    """Unpacks a log directory with the AMQP queue `jobs`, written by a release that had no guest policy.
+
+    Request this fixture before `start`.
+    """
     subprocess.run(["tar", "--zstd", "-xf", SUPPORT / "released/amqp-queue.tar.zst", "-C", tmp_path], check=True)
 
 
@@ -182,7 +191,7 @@ def test_the_audit_log_covers_amqp_and_the_management_api(start, tmp_path):
 
 
 class ConsoleUser:
-    """A session of the console on the management port."""
+    """A console session on the management port."""
 
     def __init__(self, node, user, password=None):
         self.port, self.cookie = node.api.port, ""

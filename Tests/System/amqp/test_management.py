@@ -1,4 +1,4 @@
-"""RabbitMQ's management API, as its tools call it, and the metrics under RabbitMQ's names."""
+"""The RabbitMQ management API, called the way RabbitMQ tools call it, and RabbitMQ-compatible metrics."""
 import base64
 import hashlib
 import random
@@ -47,10 +47,11 @@ def salted(password, algorithm):
     return base64.b64encode(b"salt" + hashlib.new(algorithm, b"salt" + password.encode()).digest()).decode()
 
 
-def test_an_autoscaler_sees_the_length_of_a_queue_and_its_rate(amqp, api):
+def test_queue_length_and_rate_are_available_to_autoscalers(amqp, api):
     channel = connect(amqp).channel()
     channel.confirm_delivery()
-    # A rate is that of the last five to ten seconds: its queue comes last, when the broker has made its own topics.
+    # Rates cover the last five to ten seconds, so the queue whose rate is checked comes last, after the broker has
+    # created its internal topics.
     for name, is_temporary in [("other", False), ("jobs.fast", True), ("jobs", False)]:
         publish(channel, declare(channel, name, is_temporary), "a", "b", "c")
         channel.basic_get(name)
@@ -72,14 +73,14 @@ def test_an_autoscaler_sees_the_length_of_a_queue_and_its_rate(amqp, api):
     api("GET", "health/checks/protocol-listener/mqtt", expect=503)
 
 
-def test_a_queue_of_the_commands_is_there_with_its_messages(amqp, api):
+def test_queue_created_with_the_cli_is_visible_with_its_messages(amqp, api):
     martlet(amqp, "queue", "create", "jobs")
     martlet(amqp, "queue", "publish", "jobs", input="one\ntwo\n")
     assert api.length("jobs") == (2, 0)
     assert [message["payload"] for message in api.get("jobs")] == ["one", "two"]
 
 
-def test_queues_exchanges_and_bindings_are_made_and_deleted(amqp, api):
+def test_queues_exchanges_and_bindings_are_created_and_deleted(amqp, api):
     name = 'a/b "c" <ü>'
     api("PUT", f"queues/%2f/{quoted(name)}", {"durable": "true", "arguments": {"x-max-length": 5}}, expect=201)
     api("PUT", f"queues/%2f/{quoted(name)}", {"arguments": {"x-max-length": 5.0}}, expect=204)
@@ -101,7 +102,7 @@ def test_queues_exchanges_and_bindings_are_made_and_deleted(amqp, api):
     api("DELETE", "exchanges/%2f/logs", expect=404)
 
 
-def test_messages_are_looked_at_taken_and_moved(amqp, api):
+def test_messages_are_peeked_consumed_and_moved(amqp, api):
     channel = connect(amqp).channel()
     for name in ("from", "to", "copies"):
         declare(channel, name)
@@ -155,7 +156,7 @@ def test_connections_and_channels_are_shown_and_closed(amqp, api):
     api("DELETE", f"connections/{quoted(found['name'])}", expect=404)
 
 
-def test_tags_and_rights_say_what_a_user_may_do(amqp, api):
+def test_tags_and_permissions_control_api_access(amqp, api):
     api("PUT", "vhosts/shop", expect=201)
     api("PUT", "queues/shop/secret")
     for user, tags in [("plain", ""), ("own", "management"), ("watcher", ["monitoring"]), ("maker", "policymaker, other")]:
@@ -185,7 +186,7 @@ def test_tags_and_rights_say_what_a_user_may_do(amqp, api):
     assert "martlet.amqp.default.user" in api("DELETE", "users/guest", expect=400)["reason"]
 
 
-def test_a_user_of_the_cluster_keeps_its_password(amqp, api):
+def test_api_cannot_change_the_password_of_a_cluster_user(amqp, api):
     password = martlet(amqp, "user", "create", "alice").stdout.strip()
     until(lambda: "alice" in [user["name"] for user in api("GET", "users")])
     assert "martlet user" in api("PUT", "users/alice", {"password": "mine", "tags": ""}, expect=400)["reason"]
@@ -193,7 +194,7 @@ def test_a_user_of_the_cluster_keeps_its_password(amqp, api):
     assert api("GET", "whoami", user="alice", password=password) == {"name": "alice", "tags": ["management"]}
 
 
-def test_the_default_user_keeps_its_tags_and_the_password_of_the_configuration(make_amqp):  # noqa: F811
+def test_default_user_keeps_its_tags_and_configured_password(make_amqp):  # noqa: F811
     api = Api(free_port())
     make_amqp(f"martlet.management.listener=http://127.0.0.1:{api.port}", "martlet.amqp.default.password=secret")
     until(lambda: request(api.port, "GET", "whoami", password="secret")[0] == 200)
@@ -206,13 +207,13 @@ def test_the_default_user_keeps_its_tags_and_the_password_of_the_configuration(m
         api("GET", "whoami", user="bob", expect=200 if "password" in body else 401)
 
 
-def test_long_texts_pass_whole_or_are_refused(amqp, api):
+def test_long_strings_are_preserved_or_rejected(amqp, api):
     body = "ä€" * 200_000
     api("PUT", "queues/%2f/q")
     assert api.publish("q", body)
     assert martlet(amqp, "queue", "get", "q", "--requeue").stdout.strip() == body
     api("PUT", "vhosts/many")
-    # From 501 on they are planned and deleted in parts.
+    # More than 500 definitions are planned and deleted in batches.
     names = [f"exchange-{number:0240}" for number in range(520 if FULL else 110)]
     api("POST", "definitions/many", {"exchanges": [{"name": name, "type": "direct"} for name in names]})
     saved = martlet(amqp, "amqp", "export").stdout
@@ -223,7 +224,7 @@ def test_long_texts_pass_whole_or_are_refused(amqp, api):
     assert "32767 bytes" in api("PUT", "vhosts/long", {"description": "x" * 30_000}, expect=400)["reason"]
 
 
-def test_another_web_site_can_do_nothing(api):
+def test_cross_site_requests_are_rejected(api):
     api("PUT", "queues/%2f/q", headers={"Origin": "http://evil.example"}, expect=401)
     api("PUT", "queues/%2f/q", headers={"Sec-Fetch-Site": "cross-site"}, expect=401)
     api("GET", "queues", headers={"Host": "evil.example"}, expect=401)
@@ -233,7 +234,7 @@ def test_another_web_site_can_do_nothing(api):
     assert ask(api.port, "/")[1]["Location"] == "console/" and ask(api.port, "/console/login")[0] == 200
 
 
-def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amqp, api):
+def test_topic_permissions_operator_policies_and_default_queue_type_are_applied(amqp, api):
     api("PUT", "vhosts/shop", {"default_queue_type": "quorum"})
     api("PUT", "users/a.b", {"password": "a.b", "tags": ""})
     api("PUT", "permissions/shop/a.b", ALL)
@@ -259,14 +260,14 @@ def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amq
     api("PUT", "queues/shop/events", {"arguments": {"x-queue-type": "stream", "x-max-age": "1D"}})
     topic = api("GET", "queues/shop/events")["topic"]
 
-    def keeps(milliseconds):
+    def has_retention(milliseconds):
         return f"retention.ms={milliseconds} " in martlet(amqp, "topic", "describe", topic).stdout
-    until(lambda: keeps(3_600_000))
+    until(lambda: has_retention(3_600_000))
     api("DELETE", "policies/shop/young")
-    until(lambda: keeps(86_400_000))
+    until(lambda: has_retention(86_400_000))
 
 
-def test_definitions_come_in_and_go_out_alike(amqp, api):
+def test_definitions_round_trip_through_import_and_export(amqp, api):
     definitions = {
         "users": [{"name": name, "password_hash": salted(name, name), "tags": ""} for name in ("md5", "sha256", "sha512")]
         + [{"name": "certificate", "password_hash": "", "tags": []}],
@@ -298,9 +299,9 @@ def test_definitions_come_in_and_go_out_alike(amqp, api):
 
 
 @pytest.mark.release
-def test_any_request_gets_a_response(amqp, api):
+def test_fuzzed_api_requests_all_get_a_response(amqp, api):
     api("PUT", "queues/%2f/q")
-    chance = random.Random(1)
+    rng = random.Random(1)
     routes = re.findall(r'routes\(\s*"(\w+)",\s+\w+:\s+"([^"]+)"',
                         (ROOT / "Sources/Frontends/Amqp/Management/ApiRoute.swift").read_text())
     names = ["%2f", "%2f", "q", "q", "e", "amq.topic", "amq.default", "", "%ff%00", "%", "x" * 256]
@@ -310,16 +311,16 @@ def test_any_request_gets_a_response(amqp, api):
 
     def value(depth):
         plain = [None, True, -1, 1, 2 ** 63 - 1, 2 ** 70, 1e308, "", "q", "(", "x" * 300, "ack_requeue_true"]
-        if depth == 0 or chance.random() < 0.6:
-            return chance.choice(plain)
-        return [table(depth - 1)] if chance.random() < 0.3 else table(depth - 1)
+        if depth == 0 or rng.random() < 0.6:
+            return rng.choice(plain)
+        return [table(depth - 1)] if rng.random() < 0.3 else table(depth - 1)
 
     def table(depth):
-        return {key: value(depth) for key in chance.sample(keys, 14 if depth == 2 else 4)}
+        return {key: value(depth) for key in rng.sample(keys, 14 if depth == 2 else 4)}
     for _ in range(6000 if FULL else 300):
-        method, paths = chance.choice(routes)
-        path = re.sub(r"\*", lambda _: chance.choice(names), chance.choice(paths.split()))
-        query = chance.choice(["", "?page=0", "?page=1&page_size=9223372036854775807", "?sort=.&columns=,.",
+        method, paths = rng.choice(routes)
+        path = re.sub(r"\*", lambda _: rng.choice(names), rng.choice(paths.split()))
+        query = rng.choice(["", "?page=0", "?page=1&page_size=9223372036854775807", "?sort=.&columns=,.",
             "?name=(&use_regex=true"])
         assert request(api.port, method, path + query, table(2))[0] in (200, 201, 204, 400, 401, 404, 405, 503), (method, path)
     for body in (b"[]", b"{", b"\xff", b'{"a":' * 60 + b"1" + b"}" * 60):
@@ -327,7 +328,7 @@ def test_any_request_gets_a_response(amqp, api):
 
 
 @pytest.mark.release
-def test_the_metrics_have_the_names_of_both_and_keep_texts_as_texts(amqp):
+def test_metrics_use_martlet_and_rabbitmq_names_and_escape_labels(amqp):
     port = admin_port(amqp)
     assert b"rabbitmq_connections 0" in ask(port, "/metrics/rabbitmq")[2]
     channel = connect(amqp).channel()
@@ -347,11 +348,11 @@ def test_the_metrics_have_the_names_of_both_and_keep_texts_as_texts(amqp):
         until(lambda: set(lines) <= set(ask(port, path)[2].decode().splitlines()))  # noqa: B023
         checked = subprocess.run([ROOT / ".venv/prometheus/usr/bin/promtool", "check", "metrics"], input=ask(port, path)[2],
             capture_output=True)
-        # 3: a name is not as promtool wants it, but the page is sound.
+        # Exit code 3 means that the output is valid but a metric name violates promtool's conventions.
         assert checked.returncode in ([0] if path == "/metrics" else [0, 3]), checked.stderr
 
 
-def test_commands_take_no_message_that_was_not_named(amqp, api):
+def test_queue_commands_remove_only_the_requested_messages(amqp, api):
     channel = connect(amqp).channel()
     channel.confirm_delivery()
     channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})

@@ -1,4 +1,4 @@
-"""What commands say where a connection or a right is missing: the cause first, then what mends it, and no waiting in between."""
+"""CLI errors for connection and permission failures give the cause, then the fix, with no delay in between."""
 import contextlib
 import re
 import socket
@@ -13,56 +13,59 @@ from sasl_fixtures import Guarded
 from tls_fixtures import certificates, make_secured, openssl  # noqa: F401
 
 
-def topics(address, *properties, timeout="30s"):
-    """The exit code of `topic list`, its last line, and all that it says."""
+def list_topics(address, *properties, timeout="30s"):
+    """Runs `topic list` and returns its exit code, the last line of stderr, and all of stderr."""
     flags = [flag for each in properties for flag in ("-X", each)]
     done = subprocess.run(
         [str(BINARY), "topic", "list", "-b", address, "--timeout", timeout, *flags], capture_output=True, text=True, timeout=120)
     return done.returncode, done.stderr.strip().splitlines()[-1], done.stderr
 
 
-def test_a_missing_encryption_or_login_is_named_with_the_property(make_secured, tmp_path):  # noqa: F811
+def test_missing_tls_or_sasl_error_names_the_client_property(make_secured, tmp_path):  # noqa: F811
     secured = make_secured()
-    code, last, _ = topics(secured.secure, timeout="3s")
+    code, last, _ = list_topics(secured.secure, timeout="3s")
     assert code == 5 and "closed the connection" in last and "-X security.protocol=SSL" in last, last
-    # TLS where there is none.
-    code, last, _ = topics(secured.address, "security.protocol=SSL", timeout="3s")
+    # Connect with TLS to a plaintext listener.
+    code, last, _ = list_topics(secured.address, "security.protocol=SSL", timeout="3s")
     assert code == 5 and "-X security.protocol=PLAINTEXT" in last, last
     (tmp_path / "guarded").mkdir()
     guarded = Guarded(tmp_path / "guarded/data").start()
     try:
-        code, last, said = topics(guarded.guarded)
+        code, last, said = list_topics(guarded.guarded)
         assert code == 5 and "-X security.protocol=SASL_PLAINTEXT" in last and said.count("\n") <= 2, said
         login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=alice"]
-        code, last, _ = topics(guarded.guarded, *login, "sasl.password=wrong")
+        code, last, _ = list_topics(guarded.guarded, *login, "sasl.password=wrong")
         assert code == 4 and "the login failed: Authentication failed" in last, last
         assert guarded.log.read_text().count("refused a login") == 1
-        code, last, _ = topics(guarded.address, *login, "sasl.password=wrong")
+        code, last, _ = list_topics(guarded.address, *login, "sasl.password=wrong")
         assert code == 4 and "takes no logins" in last, last
     finally:
         guarded.kill()
 
 
-def test_a_certificate_is_refused_at_once_with_the_way_out(make_secured, certificates, tmp_path):  # noqa: F811
+def test_certificate_error_fails_fast_and_suggests_a_fix(make_secured, certificates, tmp_path):  # noqa: F811
     secured = make_secured()
-    code, last, _ = topics(secured.secure, "security.protocol=SSL")
+    code, last, _ = list_topics(secured.secure, "security.protocol=SSL")
     assert code == 5 and "-X ssl.truststore.location=FILE" in last, last
     der = tmp_path / "ca.cer"
     openssl(tmp_path, "x509", "-in", certificates / "ca.pem", "-outform", "der", "-out", der)
-    code, _, said = topics(secured.secure, "security.protocol=SSL", f"ssl.truststore.location={der}")
+    code, _, said = list_topics(secured.secure, "security.protocol=SSL", f"ssl.truststore.location={der}")
     assert code == 2 and "openssl x509 -inform der" in said, said
 
 
-def test_the_port_of_the_console_is_no_listener(make_broker):
-    code, last, _ = topics(f"127.0.0.1:{admin_port(make_broker(SETTING))}", timeout="2s")
+def test_connecting_to_the_console_port_is_diagnosed_as_http(make_broker):
+    code, last, _ = list_topics(f"127.0.0.1:{admin_port(make_broker(SETTING))}", timeout="2s")
     assert code == 5 and "such as HTTP" in last, last
 
 
-def test_only_addresses_that_are_silent_are_named(broker):
-    """They take connections and answer nothing, as suspended brokers do. The first address of the list is tried last."""
+def test_only_unresponsive_addresses_are_reported(broker):
+    """The sockets accept connections but never respond, like suspended brokers.
+
+    The first address in the list is tried last.
+    """
     with contextlib.ExitStack() as stack:
         silent = [f"127.0.0.1:{stack.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(4)]
-        code, _, said = topics(",".join([broker.address, *silent]))
+        code, _, said = list_topics(",".join([broker.address, *silent]))
     named = re.search("no response from (.*) yet", said)
     assert code == 0 and named and set(named[1].split(", ")) <= set(silent), said
 
@@ -75,8 +78,8 @@ def restricted(tmp_path):
         broker.kill()
 
 
-def test_a_missing_right_is_named_with_the_command_that_gives_it(restricted, tmp_path):
-    """An administrator who runs the command of the message has mended it."""
+def test_authorization_error_suggests_the_acl_command(restricted, tmp_path):
+    """Running the suggested command as an administrator fixes the error."""
     address = restricted.address
     (tmp_path / "apple").write_text("an apple")
     restricted.admin("topic", "create", "orders")

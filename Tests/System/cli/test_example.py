@@ -1,11 +1,11 @@
-"""The example of the client library, as a Swift program runs it."""
+"""Runs the example program of the Swift client library."""
 import subprocess
 
 import pytest
 from harness import BINARY
 
 
-def test_the_example_of_the_client_library_writes_and_reads(broker):
+def test_client_library_example_produces_and_consumes(broker):
     program = BINARY.with_name("ProduceConsume")
     if not program.exists():
         pytest.fail("swift build --product ProduceConsume makes what this test runs")

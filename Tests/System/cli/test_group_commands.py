@@ -1,4 +1,4 @@
-"""Groups by our own commands: reading as a member, and what an operator sees and moves."""
+"""Consumer group CLI commands: consuming as a member, and inspecting and resetting offsets."""
 import csv
 import io
 import json
@@ -12,7 +12,7 @@ from harness import BINARY, until
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_group_goes_on_where_it_was(cluster, protocol):
+def test_group_resumes_from_committed_offsets(cluster, protocol):
     fill(cluster, "t", 3, 1000)
     words = ("consume", "t", "-g", "g", "-e", "-q", "--group-protocol", protocol)
     first = martlet(cluster, *words, "-n", "400").stdout.split()
@@ -24,7 +24,7 @@ def test_a_group_goes_on_where_it_was(cluster, protocol):
 
 
 @pytest.mark.parametrize("words", [(), ("--assignor", "cooperative-sticky"), ("--group-protocol", "consumer")])
-def test_two_members_share_and_one_takes_over(cluster, tmp_path, words):
+def test_two_members_split_partitions_and_the_survivor_takes_over(cluster, tmp_path, words):
     fill(cluster, "t", 4, 500)
     with open(tmp_path / "one", "w") as one, open(tmp_path / "two", "w") as two:
         first = member(cluster, "g", "t", one, *words)
@@ -43,7 +43,7 @@ def test_two_members_share_and_one_takes_over(cluster, tmp_path, words):
     until(lambda: members(cluster, "g") == [])
 
 
-def test_topics_by_expression(cluster):
+def test_consume_subscribes_by_regex(cluster):
     fill(cluster, "logs-a", 1, 10)
     fill(cluster, "logs-b", 1, 10)
     fill(cluster, "users", 1, 10)
@@ -52,7 +52,7 @@ def test_topics_by_expression(cluster):
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_deleted_topic_ends_nobody(cluster, tmp_path, protocol):
+def test_deleting_a_subscribed_topic_does_not_stop_the_consumer(cluster, tmp_path, protocol):
     fill(cluster, "t", 2, 100)
     fill(cluster, "gone", 1, 100)
     with open(tmp_path / "out", "w") as out:
@@ -87,7 +87,7 @@ RESETS = [
 
 
 @pytest.mark.parametrize("words,expected", RESETS, ids=[" ".join(words) for words, _ in RESETS])
-def test_a_reset_shows_and_then_does(cluster, words, expected):
+def test_reset_is_a_dry_run_without_execute(cluster, words, expected):
     fill(cluster, "t", 1, 100)
     martlet(cluster, "consume", "t", "-g", "g", "-e", "-q", "-n", "30")
     martlet(cluster, "consume", "t", "-g", "other", "-e", "-q", "-n", "70")
@@ -99,7 +99,7 @@ def test_a_reset_shows_and_then_does(cluster, words, expected):
     assert lag(cluster, "g")["partitions"][0]["committed"] == expected
 
 
-def test_a_reset_from_the_file_of_another(cluster, tmp_path):
+def test_reset_from_an_exported_file(cluster, tmp_path):
     fill(cluster, "t", 3, 300)
     martlet(cluster, "consume", "t", "-g", "g", "-e", "-q")
     exported = martlet(cluster, "group", "reset", "g", "--shift-by", "-7", "--export").stdout
@@ -109,7 +109,7 @@ def test_a_reset_from_the_file_of_another(cluster, tmp_path):
     assert lag(cluster, "g")["lag"] == 21
 
 
-def test_a_group_with_members_is_not_moved(cluster, tmp_path):
+def test_group_with_members_cannot_be_reset_or_deleted(cluster, tmp_path):
     fill(cluster, "t", 1, 100)
     martlet(cluster, "consume", "t", "-g", "g", "-e", "-q", "-n", "30")
     with open(tmp_path / "out", "w") as out:
@@ -123,7 +123,7 @@ def test_a_group_with_members_is_not_moved(cluster, tmp_path):
     assert lag(cluster, "g")["lag"] == 0
 
 
-def test_the_offsets_of_a_group_can_be_those_of_one_topic(cluster):
+def test_group_offsets_can_be_filtered_by_topic(cluster):
     for topic in ["t", "u"]:
         fill(cluster, topic, 1, 10)
     martlet(cluster, "consume", "t", "u", "-g", "g", "-e", "-q")
@@ -155,7 +155,7 @@ def commits(cluster, *groups):
             for group in found}
 
 
-def test_offsets_of_all_groups_go_to_a_file_and_back(cluster, tmp_path):
+def test_offsets_of_all_groups_round_trip_through_a_file(cluster, tmp_path):
     fill(cluster, "t", 1, 100)
     fill(cluster, "u", 1, 100)
     odd = 'b, "odd" #1'
@@ -174,14 +174,14 @@ def test_offsets_of_all_groups_go_to_a_file_and_back(cluster, tmp_path):
     assert "--execute applies the changes" in shown.stderr and commits(cluster) == before
     martlet(cluster, "group", "reset", "--all-groups", "--to-earliest", "--execute")
     assert commits(cluster) == {"a": {"t-0": 0}, odd: {"t-0": 0, "u-0": 0}}
-    # Of one group and one topic, then of all that the file names.
+    # Restore one group and topic first, then everything in the file.
     martlet(cluster, "group", "reset", "--group", odd, "u", "--from-file", str(path), "--execute")
     assert commits(cluster) == {"a": {"t-0": 0}, odd: {"t-0": 0, "u-0": 50}}
     martlet(cluster, "group", "reset", "--from-file", str(path), "--execute")
     assert commits(cluster) == before
 
 
-def test_a_group_gets_no_topic_that_it_does_not_read_by_the_way(cluster):
+def test_bulk_reset_does_not_add_topics_a_group_does_not_consume(cluster):
     fill(cluster, "t", 1, 100)
     fill(cluster, "u", 1, 100)
     martlet(cluster, "consume", "t", "-g", "a", "-e", "-q")
@@ -193,13 +193,13 @@ def test_a_group_gets_no_topic_that_it_does_not_read_by_the_way(cluster):
     assert commits(cluster) == {"a": {"t-0": 0}, "b": {"u-0": 0}}
     martlet(cluster, *words, "--allow-new-topics")
     assert commits(cluster) == {"a": {"t-0": 0, "u-0": 0}, "b": {"t-0": 0, "u-0": 0}}
-    # Who names one group and a topic means it.
+    # Naming a single group and a topic is explicit enough to add the topic.
     martlet(cluster, "topic", "create", "new")
     martlet(cluster, "group", "reset", "a", "new", "--to-earliest", "--execute")
     assert commits(cluster, "a") == {"a": {"new-0": 0, "t-0": 0, "u-0": 0}}
 
 
-def test_what_is_refused_of_one_group_is_done_to_the_others(cluster, tmp_path):
+def test_failure_for_one_group_does_not_stop_the_other_groups(cluster, tmp_path):
     fill(cluster, "t", 1, 100)
     for group in "abc":
         martlet(cluster, "consume", "t", "-g", group, "-e", "-q")
@@ -219,7 +219,7 @@ def test_what_is_refused_of_one_group_is_done_to_the_others(cluster, tmp_path):
     assert martlet(cluster, "group", "delete", "a", "--all-groups", check=False).returncode == 2
 
 
-def test_who_is_mistaken_is_told_before_there_is_a_member(cluster):
+def test_unknown_topic_or_unreachable_broker_fails_before_joining_the_group(cluster):
     missing = martlet(cluster, "consume", "nowhere", "-g", "g", "-e", check=False)
     assert missing.returncode == 3 and "nowhere" in missing.stderr
     away = subprocess.run([BINARY, "consume", "t", "-g", "g", "-b", "127.0.0.1:1", "--timeout", "300ms"],
@@ -227,7 +227,7 @@ def test_who_is_mistaken_is_told_before_there_is_a_member(cluster):
     assert away.returncode == 5 and "127.0.0.1:1" in away.stderr
 
 
-def test_a_member_leaves_when_nobody_reads_what_it_prints(cluster):
+def test_member_leaves_the_group_when_stdout_is_closed(cluster):
     fill(cluster, "t", 1, 100_000)
     done = subprocess.run(["bash", "-c", f"'{BINARY}' consume t -g g --from-beginning -q -b {cluster.address} | head -n 1"],
                           check=True, capture_output=True, text=True, timeout=60)
@@ -235,7 +235,7 @@ def test_a_member_leaves_when_nobody_reads_what_it_prints(cluster):
     assert members(cluster, "g") == []
 
 
-def test_a_shift_ends_at_the_end_and_an_unknown_group_is_an_error(cluster):
+def test_shift_is_clamped_to_the_log_range_and_unknown_group_is_an_error(cluster):
     fill(cluster, "t", 1, 10)
     martlet(cluster, "consume", "t", "-g", "g", "-q", "-n", "5", "--from-beginning")
     for shift, offset in ((2 ** 63 - 1, 10), (-2 ** 63, 0)):
@@ -260,7 +260,7 @@ def commit(cluster, group, offset, metadata):
     consumer.close()
 
 
-def test_any_name_and_metadata_go_to_a_file_and_back(cluster, tmp_path):
+def test_unusual_group_names_and_metadata_round_trip_through_a_file(cluster, tmp_path):
     fill(cluster, "t", 1, 10)
     for number, group in enumerate(ODD):
         commit(cluster, group, number, f'm "{group}"' if number else "")
@@ -277,7 +277,7 @@ def test_any_name_and_metadata_go_to_a_file_and_back(cluster, tmp_path):
         martlet(cluster, "group", "reset", "--from-file", str(path), "--execute")
         assert {group: committed(cluster, group)[0] for group in ODD} == {group: offset for group, (offset, _) in before.items()}
         if columns == 4:
-            # Kafka's tools write no metadata either. Here it comes back for what follows.
+            # Like Kafka's tools, this reset writes no offset metadata. Restore it for the next iteration.
             for group, (offset, metadata) in before.items():
                 commit(cluster, group, offset, metadata)
     assert {group: committed(cluster, group) for group in ODD} == before

@@ -1,4 +1,7 @@
-"""The scripts of the image that stands in for apache/kafka, with the options of compose files, health checks and tutorials."""
+"""The kafka-*.sh scripts in the drop-in replacement for the apache/kafka image.
+
+The tests use options found in Compose files, health checks and tutorials.
+"""
 import os
 import shlex
 import subprocess
@@ -11,7 +14,7 @@ from quorum_fixtures import cluster, live, make_node  # noqa: F401
 
 
 class Scripts:
-    """Runs lines such as `topics --list` by links to the one script, with the program on the path."""
+    """Runs command lines such as `topics --list` through symlinks to the wrapper script, with `martlet` on PATH."""
 
     def __init__(self, folder, address, options=""):
         self.folder, self.address, self.options = folder / "bin", address, options
@@ -19,7 +22,7 @@ class Scripts:
         (self.folder / "martlet").symlink_to(BINARY.resolve())
 
     def __call__(self, line, input="", fails=False):
-        """What the script prints; its errors if it is to fail."""
+        """Returns the script's stdout, or its stderr if it is expected to fail."""
         name, *words = shlex.split(f"{line} {self.options}")
         link = self.folder / f"kafka-{name}.sh"
         if not link.exists():
@@ -40,13 +43,13 @@ def kafka(make_broker, tmp_path):
 
 @pytest.fixture
 def orders(kafka):
-    """Three records in the first of two partitions."""
+    """Creates a two-partition topic with three records in partition 0."""
     kafka("topics --create --topic orders --partitions 2")
     kafka("console-producer --topic orders --partition 0 --property parse.key=true --property key.separator=:",
           "ann:apple\nbob:pear\nann:plum\n")
 
 
-def test_topics_are_made_listed_changed_and_deleted(kafka):
+def test_topics_are_created_listed_altered_and_deleted(kafka):
     assert kafka("topics --list") == ""
     for _ in range(2):
         kafka("topics --create --if-not-exists --topic a.1 --partitions 2 --replication-factor 1 "
@@ -72,7 +75,7 @@ def test_topics_are_made_listed_changed_and_deleted(kafka):
     assert kafka("topics --list") == ""
 
 
-def test_records_are_written_with_the_options_of_the_console_producer(kafka):
+def test_console_producer_options(kafka):
     text = "org.apache.kafka.common.serialization.StringSerializer"
     lines = [
         f"--broker-list {kafka.address}", "--producer-property acks=all --producer-property linger.ms=1", "--sync --timeout 100",
@@ -83,7 +86,7 @@ def test_records_are_written_with_the_options_of_the_console_producer(kafka):
     assert kafka(f"console-consumer --topic new --from-beginning --max-messages {len(lines)}").splitlines() == lines
 
 
-def test_records_are_read_with_the_options_of_the_console_consumer(kafka, orders):
+def test_console_consumer_options(kafka, orders):
     def read(options):
         return kafka(f"console-consumer {options}")
 
@@ -145,8 +148,8 @@ def settings(kafka, options):
     return dict(line.split()[:2] for line in kafka(f"configs --describe {options}").splitlines() if len(line.split()) > 1)
 
 
-def test_a_short_retention_is_set_without_a_question(kafka, orders):
-    """So people empty a topic."""
+def test_short_retention_is_set_without_a_confirmation_prompt(kafka, orders):
+    """Setting a short retention is a common way to empty a topic."""
     for entity, key in [("--entity-type topics --entity-name orders", "retention.ms"),
                         ("--entity-type brokers --entity-name 1", "log.retention.ms"),
                         ("--entity-type brokers --entity-default", "log.retention.ms")]:
@@ -154,7 +157,7 @@ def test_a_short_retention_is_set_without_a_question(kafka, orders):
         until(lambda: settings(kafka, entity).get(key) == "1000", 30)
         kafka(f"configs --alter {entity} --delete-config {key}")
         until(lambda: key not in settings(kafka, entity), 30)
-    # The way back to the default deletes records, too.
+    # Reverting to the default also deletes records.
     kafka("configs --alter --topic orders --add-config retention.ms=-1")
     kafka("configs --alter --broker-defaults --add-config log.retention.ms=1000")
     kafka("configs --alter --topic orders --delete-config retention.ms")
@@ -176,7 +179,7 @@ def test_a_list_in_brackets_is_one_value(kafka, orders, tmp_path):
     until(lambda: settings(kafka, "--group g").get("share.auto.offset.reset") == "earliest", 30)
 
 
-def test_users_get_passwords_quotas_and_rules(tmp_path):
+def test_scripts_manage_scram_credentials_quotas_and_acls(tmp_path):
     def login(user, password, mechanism, module):
         file = tmp_path / f"{user}.properties"
         file.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config="
@@ -221,7 +224,7 @@ def test_users_get_passwords_quotas_and_rules(tmp_path):
         broker.kill()
 
 
-def test_health_checks_see_brokers_and_partitions_that_lack_one(make_node, tmp_path):  # noqa: F811
+def test_health_checks_report_brokers_and_under_replicated_or_offline_partitions(make_node, tmp_path):  # noqa: F811
     controller = free_port()
     voters = f"1@127.0.0.1:{controller}"
     first, second = make_node(controller, controller_quorum_voters=voters), make_node(controller_quorum_voters=voters)
@@ -245,8 +248,8 @@ def test_health_checks_see_brokers_and_partitions_that_lack_one(make_node, tmp_p
 
 
 @pytest.mark.parametrize("line", ["topics --list", "broker-api-versions", "consumer-groups --list", "get-offsets"])
-def test_a_health_check_fails_where_the_broker_does_not_let_it_in(line, tmp_path):
-    """The exit code of the program is not lost in a pipe."""
+def test_health_check_fails_without_credentials(line, tmp_path):
+    """The exit code of `martlet` must not be lost in a shell pipeline."""
     broker = Guarded(tmp_path / "data").start()
     try:
         assert "security.protocol" in Scripts(tmp_path, broker.address)(line, fails=True)

@@ -1,4 +1,4 @@
-"""Saved addresses and logins: `martlet profile`."""
+"""Saved broker addresses and credentials: `martlet profile`."""
 import json
 import os
 import pty
@@ -12,7 +12,7 @@ from tls_fixtures import PASSWORD, certificates, make_secured  # noqa: F401
 
 @pytest.fixture
 def martlet(tmp_path):
-    """Runs commands of a user who has a folder for settings, and none of the variables."""
+    """Runs commands with a private home directory for settings and no MARTLET_ or XDG_ environment variables."""
     kept = {key: value for key, value in os.environ.items() if not key.startswith(("MARTLET_", "XDG_"))}
 
     def run(*words, code=0, variables=None, folder=tmp_path):
@@ -29,10 +29,10 @@ def modes(folder):
     return {path.relative_to(folder).as_posix(): stat.S_IMODE(path.stat().st_mode) for path in sorted(folder.rglob("*"))}
 
 
-def test_a_login_is_typed_once(make_secured, certificates, martlet, tmp_path):  # noqa: F811
+def test_profile_saves_credentials_for_later_commands(make_secured, certificates, martlet, tmp_path):  # noqa: F811
     broker = make_secured("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
     (tmp_path / "password").write_text(f"{PASSWORD}\nother lines do not count\n")
-    # From here on paths count, wherever a command runs.
+    # Relative paths are resolved when the profile is added, so later commands work from any directory.
     relative = os.path.relpath(certificates, tmp_path)
     martlet("profile", "add", "live", "-b", broker.secure, "-X", "security.protocol=SSL", "-X",
             f"ssl.truststore.location={relative}/ca.pem", "-X", f"ssl.keystore.location={relative}/client.p12", "--secret",
@@ -44,11 +44,11 @@ def test_a_login_is_typed_once(make_secured, certificates, martlet, tmp_path):  
         ".config": 0o700, ".config/martlet": 0o700, ".config/martlet/current": 0o600, ".config/martlet/profiles": 0o700,
         ".config/martlet/profiles/live.properties": 0o600}
 
-    # Another cluster does not get the login of this one.
+    # The profile's credentials are not sent to a different cluster.
     martlet("topic", "list", "-b", broker.address)
     martlet("topic", "list", variables={"MARTLET_BROKERS": broker.address})
     martlet("topic", "list", "-X", f"bootstrap.servers={broker.address}")
-    # Nor does a profile get that of the file which commands read by themselves.
+    # A new profile does not inherit credentials from the config file that commands load automatically.
     martlet("profile", "add", "test", "-b", broker.address,
             variables={"MARTLET_CONFIG": str(tmp_path / "home/.config/martlet/profiles/live.properties")})
     assert "orders" in martlet("topic", "list", "--profile", "test")
@@ -66,7 +66,7 @@ def test_a_login_is_typed_once(make_secured, certificates, martlet, tmp_path):  
     assert list((tmp_path / "home/.config/martlet").rglob("*.*")) == []
 
 
-def test_the_terminal_asks_for_a_password(martlet, tmp_path):
+def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
     ours, theirs = pty.openpty()
     process = subprocess.Popen(
         [str(BINARY), "profile", "add", "live", "-b", "localhost:9092", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
@@ -80,11 +80,11 @@ def test_the_terminal_asks_for_a_password(martlet, tmp_path):
     try:
         while piece := os.read(ours, 1000):
             shown += piece
-    except OSError:  # EIO: the other side is closed.
+    except OSError:  # EIO: the other end of the pty is closed.
         pass
     os.close(ours)
     assert process.wait(timeout=60) == 0 and b"p\\w" not in shown, shown
-    # Kafka's own tools read the file, too.
+    # Kafka's own tools must also be able to read the file.
     saved = (tmp_path / "home/.config/martlet/profiles/live.properties").read_text()
     assert "sasl.password=p\\\\w= ä\\\\\u0301\n" in saved
     assert "ann" in martlet("profile", "list")
@@ -104,7 +104,7 @@ def test_the_terminal_asks_for_a_password(martlet, tmp_path):
     (["use", "x"], "there is no profile x; there are none"),
     (["remove", "x"], "there is no profile x"),
 ])
-def test_what_cannot_work_is_said_at_once(martlet, tmp_path, words, reason):
+def test_invalid_profile_command_fails_immediately(martlet, tmp_path, words, reason):
     (tmp_path / "empty-line").write_text("\nsecret\n")
     (tmp_path / "long").write_text("x" * 70_000)
     done = subprocess.run(
@@ -114,7 +114,7 @@ def test_what_cannot_work_is_said_at_once(martlet, tmp_path, words, reason):
     assert not (tmp_path / ".config/martlet/profiles").exists()
 
 
-def test_a_broker_that_is_away_is_no_reason_to_refuse_a_profile(martlet):
+def test_profile_can_be_added_while_the_broker_is_unreachable(martlet):
     address = f"localhost:{free_port()}"
     martlet("profile", "add", "later", "-b", address)
     assert address in martlet("topic", "list", "--timeout", "1s", code=5)

@@ -1,4 +1,4 @@
-"""What a person sees who runs the program in a terminal."""
+"""CLI output in an interactive terminal."""
 import os
 import pty
 import signal
@@ -8,7 +8,7 @@ from harness import BINARY, takes_signals, until
 
 
 def run_with_terminal(arguments, stdin):
-    """Standard error of the command, as a terminal got it, and the exit code."""
+    """Runs the command with stderr attached to a pty and returns that output and the exit code."""
     ours, theirs = pty.openpty()
     process = subprocess.Popen([BINARY, *arguments], stdin=stdin, stdout=subprocess.DEVNULL, stderr=theirs)
     os.close(theirs)
@@ -16,7 +16,7 @@ def run_with_terminal(arguments, stdin):
     while True:
         try:
             piece = os.read(ours, 65536)
-        except OSError:  # EIO: the other side is closed.
+        except OSError:  # EIO: the other end of the pty is closed.
             break
         if not piece:
             break
@@ -25,7 +25,7 @@ def run_with_terminal(arguments, stdin):
     return shown.decode(), process.wait(timeout=60)
 
 
-def test_a_long_produce_shows_how_far_it_is_and_cleans_up_behind_itself(broker, tmp_path):
+def test_long_produce_shows_and_then_clears_a_progress_line(broker, tmp_path):
     lines = tmp_path / "lines"
     with lines.open("w") as file:
         for number in range(1_500_000):
@@ -40,7 +40,7 @@ def test_a_long_produce_shows_how_far_it_is_and_cleans_up_behind_itself(broker, 
     assert shown.rfind("\x1b[K") > shown.rfind("MB/s")
 
 
-def test_nothing_of_it_is_shown_where_nobody_looks(broker):
+def test_progress_is_hidden_without_a_terminal(broker):
     bootstrap = ["-b", broker.address]
     subprocess.run([BINARY, "topic", "create", "t", *bootstrap], check=True, capture_output=True)
     done = subprocess.run([BINARY, "produce", "t", *bootstrap], input=b"a\nb\n", capture_output=True)
@@ -48,7 +48,7 @@ def test_nothing_of_it_is_shown_where_nobody_looks(broker):
 
 
 class Terminal:
-    """A command whose output and messages go to one terminal."""
+    """A running command with stdout and stderr attached to the same pty."""
 
     def __init__(self, broker, *arguments, stdin=subprocess.DEVNULL):
         self.ours, theirs = pty.openpty()
@@ -72,7 +72,7 @@ def martlet(broker, *arguments, **options):
     return subprocess.run([BINARY, *arguments, "-b", broker.address], check=True, capture_output=True, **options).stdout
 
 
-def test_one_who_waits_at_the_end_of_a_log_is_told_so_once(broker):
+def test_consumer_at_the_log_end_prints_the_waiting_hint_once(broker):
     martlet(broker, "produce", "t", input=b"old\n")
     follower = Terminal(broker, "consume", "t")
     follower.read_until("waiting for new records; --offset start reads from the beginning\n")
@@ -82,7 +82,7 @@ def test_one_who_waits_at_the_end_of_a_log_is_told_so_once(broker):
     follower.interrupt()
 
 
-def test_a_terminal_obeys_nothing_that_stands_in_records(broker):
+def test_control_characters_in_records_are_escaped_on_a_terminal(broker):
     record = b"\x1b]0;title\x07 \xc2\x9b31m tab\tend"
     martlet(broker, "produce", "t", "-H", "\x1b[2J=x", input=record + b"\n")
     assert martlet(broker, "consume", "t", "-e") == record + b"\n"
@@ -92,14 +92,14 @@ def test_a_terminal_obeys_nothing_that_stands_in_records(broker):
     assert "\x1b]0;title" in Terminal(broker, "consume", "t", "-e", "--raw").read_until("end")
 
 
-def test_an_import_that_is_interrupted_stores_what_it_read_and_says_where_to_go_on(broker):
+def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker):
     ours, theirs = os.pipe()
     reader = subprocess.Popen([BINARY, "produce", "t", "--report", "%o\n", "-b", broker.address],
                               stdin=ours, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     os.close(ours)
     until(lambda: takes_signals(reader))
     os.write(theirs, b"".join(b"%d\n" % number for number in range(1, 1001)) + b"half a li")
-    # The first report comes when the lines are with the producer.
+    # The first delivery report means that the lines have been passed to the producer.
     first = os.read(reader.stdout.fileno(), 2)
     reader.send_signal(signal.SIGINT)
     stored, said = reader.communicate(timeout=60)
@@ -110,7 +110,7 @@ def test_an_import_that_is_interrupted_stores_what_it_read_and_says_where_to_go_
     assert martlet(broker, "consume", "t", "-e").split() == [b"%d" % number for number in range(1, 1001)]
 
 
-def test_a_command_that_reaches_nobody_says_what_it_tries(broker):
+def test_connection_attempts_are_reported_while_the_broker_is_unreachable(broker):
     martlet(broker, "produce", "t", input=b"old\n")
     broker.stop()
     follower = Terminal(broker, "consume", "t", "--timeout", "60s")
@@ -121,14 +121,14 @@ def test_a_command_that_reaches_nobody_says_what_it_tries(broker):
     follower.interrupt()
 
 
-def test_the_time_without_records_is_no_limit_for_requests(broker):
+def test_idle_timeout_does_not_limit_requests(broker):
     broker.stop()
     follower = Terminal(broker, "consume", "t", "--idle", "300ms")
     follower.read_until("; retrying")
     follower.interrupt()
 
 
-def test_a_terminal_gets_no_ids_of_members_which_would_wrap_each_line(broker):
+def test_member_ids_are_omitted_on_a_terminal_to_avoid_line_wrapping(broker):
     martlet(broker, "produce", "t", input=b"a\n")
     martlet(broker, "consume", "t", "-g", "g", "-e")
     words = ["group", "describe", "g", "--sample", "0"]
@@ -137,7 +137,7 @@ def test_a_terminal_gets_no_ids_of_members_which_would_wrap_each_line(broker):
     assert b"CONSUMER-ID" in martlet(broker, *words)
 
 
-def test_a_group_without_a_coordinator_ends_in_time_and_with_the_reason(make_broker):
+def test_consume_without_a_coordinator_times_out_with_the_reason(make_broker):
     broker = make_broker("offsets.topic.replication.factor=3")
     martlet(broker, "produce", "t", input=b"a\n")
     done = subprocess.run([BINARY, "consume", "t", "-g", "g", "--timeout", "1s", "-b", broker.address],

@@ -1,4 +1,4 @@
-"""Commands that search, copy and measure topics, and the one that finds unsafe set-ups."""
+"""Commands that search, copy and benchmark topics, and `doctor`, which finds unsafe configurations."""
 import json
 import re
 import subprocess
@@ -22,7 +22,7 @@ def run(broker, *words, code=0, **options):
 
 
 def content(broker, topic):
-    """All records with their partitions, without their offsets."""
+    """Returns all records, sorted by partition and offset, without the topic name."""
     lines = run(broker, "consume", topic, "--offset", "start", "-e", "-o", "json").splitlines()
     found = [{**json.loads(line), "topic": None} for line in lines]
     return sorted(found, key=lambda record: (record["partition"], record["offset"]))
@@ -39,20 +39,20 @@ def filled(make_broker):
     return broker
 
 
-def test_an_export_comes_back_byte_for_byte(filled, tmp_path):
+def test_export_and_import_round_trip_byte_for_byte(filled, tmp_path):
     exported = run(filled, "topic", "export", "cheese")
     run(filled, "topic", "import", "copy", input=exported)
     assert content(filled, "copy") == content(filled, "cheese") and len(content(filled, "copy")) == len(RECORDS)
     settings = json.loads(run(filled, "topic", "settings", "copy", "--changed", "-o", "json"))
     assert "2000000" in json.dumps(settings) and "retention.ms" in json.dumps(settings)
-    # From a file, into a topic that exists.
+    # Import from a file into an existing topic.
     (tmp_path / "cheese.json").write_bytes(exported)
     run(filled, "topic", "create", "other", "--partitions", "2", "-c", "retention.ms=-1")
     run(filled, "topic", "import", "other", str(tmp_path / "cheese.json"))
     assert content(filled, "other") == content(filled, "cheese")
 
 
-def test_an_export_of_nothing_makes_an_empty_topic(filled):
+def test_importing_an_empty_export_creates_an_empty_topic(filled):
     run(filled, "topic", "create", "empty", "--partitions", "5")
     run(filled, "topic", "import", "blank", input=run(filled, "topic", "export", "empty"))
     assert len(run(filled, "topic", "offsets", "blank", "--no-headers").splitlines()) == 5
@@ -70,7 +70,7 @@ def test_grep_finds_newest_first_by_value_key_header_and_time(filled):
     assert found("nowhere", code=1) == []
 
 
-def test_bench_says_how_fast_and_how_long(filled):
+def test_bench_reports_throughput_and_latency(filled):
     run(filled, "topic", "create", "load")
     written = run(filled, "bench", "produce", "load", "-n", "20000", "--size", "50").decode()
     assert re.match(r"20000 records sent, \d+ records/sec \(\d+\.\d\d MB/sec\), \d+\.\d\d ms avg latency, \d+\.\d\d ms max "
@@ -78,19 +78,19 @@ def test_bench_says_how_fast_and_how_long(filled):
                     r"\d+\.\d\d ms 50th, \d+\.\d\d ms 95th, \d+\.\d\d ms 99th, \d+\.\d\d ms 99\.9th\.\n$", written)
     read = run(filled, "bench", "consume", "load").decode()
     assert read.startswith("20000 records read, ") and " fetches: " in read
-    # So many that a pause of the machine at the end weighs little.
+    # Send enough records that a machine stall near the end has little effect on the rate.
     paced = run(filled, "bench", "produce", "load", "-n", "3000", "--throughput", "500").decode()
     assert 300 <= int(re.search(r"(\d+) records/sec", paced)[1]) <= 510
 
 
-def test_doctor_names_the_remedy(make_broker):
+def test_doctor_suggests_a_fix(make_broker):
     findings = json.loads(run(make_broker("unclean.leader.election.enable=true"), "doctor", "-o", "json", code=1))
     kinds = {finding["kind"]: finding for finding in findings}
     assert kinds["unclean-elections"]["remedy"] == "martlet cluster set unclean.leader.election.enable=false"
     assert not kinds["open-to-everybody"]["risk"] and "one-broker" in kinds
 
 
-def test_doctor_says_how_far_a_cluster_with_rules_is_open(make_broker):
+def test_doctor_reports_allow_everyone_if_no_acl_found(make_broker):
     broker = make_broker(
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
         "allow.everyone.if.no.acl.found=true")

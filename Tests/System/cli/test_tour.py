@@ -1,4 +1,4 @@
-"""Every command of the README's tour runs as it stands there."""
+"""Every command in the README tour runs exactly as written."""
 import subprocess
 
 from harness import BINARY, free_port, until
@@ -6,19 +6,19 @@ from quorum_fixtures import live
 from tour_fixtures import WAITS, run
 
 
-def test_the_first_commands_of_the_readme_run(broker, tmp_path):
+def test_readme_quick_start_commands_run(broker, tmp_path):
     done = run("first", tmp_path, broker.address, tmp_path)
     assert done.stdout == "one apple\n"
 
 
-def test_every_command_of_the_tour_runs(broker, tmp_path):
+def test_readme_tour_commands_run(broker, tmp_path):
     done = run("tour", tmp_path, broker.address, tmp_path, first=WAITS)
     assert "ann=one apple" in done.stdout
     assert "bob: two pears" in done.stdout
     assert "nothing was changed" in done.stderr
 
 
-def test_every_command_of_the_tour_of_a_cluster_runs(tmp_path):
+def test_cluster_tour_commands_run(tmp_path):
     ports = [free_port() for _ in range(3)]
     addresses = [f"127.0.0.1:{port}" for port in ports]
     cluster = subprocess.Popen([BINARY, "cluster", "try", "--ports", ",".join(map(str, ports))], cwd=tmp_path)

@@ -1,4 +1,4 @@
-"""The balance in a cluster of real processes: its plan, its throttle, and its records, while a node is added and one is lost."""
+"""The balancer in a multi-process cluster: its plan, throttle and data integrity as a node is added and one is lost."""
 import json
 import subprocess
 import time
@@ -13,26 +13,29 @@ from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, consume, make
 
 PARTITIONS = 24
-# Records of 1,000 bytes in each partition, and bytes a second.
+# The number of 1,000-byte records per partition, and the throttle in bytes per second.
 RECORDS, RATE = (8000, 2_000_000) if FULL else (200, 400_000)
 
 
-def state(nodes):
-    """The report, or nothing while there is no controller. A command takes its time, so that nobody asks too often."""
+def balancer_report(nodes):
+    """Returns the balancer report, or an empty report while there is no controller.
+
+    Sleeps first to limit the polling rate.
+    """
     time.sleep(0.2)
     done = subprocess.run([BINARY, "cluster", "balance", "-o", "json", "-b", addresses(nodes)], capture_output=True, timeout=120)
     return json.loads(done.stdout) if done.returncode == 0 else {"state": None, "brokers": []}
 
 
-def reach(nodes, wanted, condition=lambda brokers: True):
-    def look():
-        report = state(nodes)
+def wait_for_state(nodes, wanted, condition=lambda brokers: True):
+    def poll():
+        report = balancer_report(nodes)
         return report if report["state"] == wanted and condition({row["node"]: row for row in report["brokers"]}) else None
-    return until(look, 600 if FULL else 120, f"the balance is not {wanted}")
+    return until(poll, 600 if FULL else 120, f"the balance is not {wanted}")
 
 
 def log_bytes(node):
-    """What the partitions of the topics take on the disk of a node; without those that it has given away."""
+    """Returns the size of the test topics on the node's disk, excluding replicas that have been moved away."""
     folders = [folder for folder in node.folder.glob("*-*") if folder.name.split("-")[0] in ("stock", "live") and not folder.suffix]
     try:
         return sum(file.stat().st_size for folder in folders for file in folder.glob("*.log"))
@@ -41,7 +44,7 @@ def log_bytes(node):
 
 
 def spread(nodes):
-    """Percentage points between the fullest and the emptiest node."""
+    """Returns the difference in disk usage between the fullest and the emptiest node, in percentage points."""
     uses = [100 * log_bytes(node) / node.settings["martlet.balance.capacity.bytes"] for node in nodes]
     return max(uses) - min(uses)
 
@@ -52,7 +55,7 @@ def metric(node, name):
 
 
 @pytest.mark.release
-def test_five_nodes_are_evened_out_after_one_is_added_and_one_is_lost(make_node):
+def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
     ports = [free_port() for _ in range(3)]
     common = {
         "controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
@@ -90,7 +93,7 @@ def add_node(four, new):
     new.start()
     until(lambda: len(live(new.address)) == 5)
     martlet(four, "cluster", "set", "martlet.balance=suggest")
-    plan = reach(five, "suggesting", lambda brokers: len(brokers) == 5)
+    plan = wait_for_state(five, "suggesting", lambda brokers: len(brokers) == 5)
     assert plan["cost"]["bytes"] == sum(move["bytes"] for move in plan["moves"]) > 0
     assert any(move["to"] == 5 and move["reason"] == "disk" for move in plan["moves"]) and log_bytes(new) == 0
     until(lambda: all(text in martlet([new], "cluster", "balance") for text in ("0.0% -> ", "disk: broker ", "cost: ")))
@@ -98,12 +101,13 @@ def add_node(four, new):
     begun = time.monotonic()
     martlet(four, "cluster", "set", "martlet.balance=on")
 
-    def has_ended():
-        # A slow machine only makes this easier. Each of four copies may be ahead by a tenth of a second.
+    def is_balanced():
+        # A slow machine cannot make this check fail. Each of the four replica copies may run 0.1 s ahead of the
+        # throttle.
         assert log_bytes(new) <= RATE * (time.monotonic() - begun + 0.5)
-        return state(five)["state"] == "balanced" and spread(five) <= 10 and log_bytes(new) > 0
+        return balancer_report(five)["state"] == "balanced" and spread(five) <= 10 and log_bytes(new) > 0
 
-    until(has_ended, 600 if FULL else 120)
+    until(is_balanced, 600 if FULL else 120)
     assert metric(new, "martlet_balance_copied_bytes_total") > RECORDS * 5000
     until(lambda: sum(metric(node, "martlet_balance_state{state=\"balanced\"}") for node in five) == 1)
 
@@ -112,15 +116,15 @@ def lose_node(five):
     lost = until(lambda: next((node for node in five if node.leads()), None))
     lost.kill()
     rest = [node for node in five if node is not lost]
-    until(lambda: state(rest).get("reason") == f"broker {lost.number} is down")
+    until(lambda: balancer_report(rest).get("reason") == f"broker {lost.number} is down")
     martlet(rest, "cluster", "set", "martlet.balance.replace.after.ms=3000")
-    reach(rest, "balanced", lambda brokers: brokers[lost.number]["now"]["replicas"] == 0)
+    wait_for_state(rest, "balanced", lambda brokers: brokers[lost.number]["now"]["replicas"] == 0)
     until(lambda: spread(rest) <= 10)
     assert "throttled" not in martlet(rest, "topic", "settings", "stock", "--changed")
     return rest
 
 
-def test_a_drained_broker_stays_drained_until_that_is_cancelled(make_node):
+def test_broker_stays_drained_until_the_drain_is_canceled(make_node):
     port = free_port()
     common = {"controller_quorum_voters": f"1@127.0.0.1:{port}", "martlet_balance": "on", "martlet_balance_interval_ms": 200,
               "martlet_balance_stay_ms": 0}
@@ -130,13 +134,13 @@ def test_a_drained_broker_stays_drained_until_that_is_cancelled(make_node):
     for node in two:
         until(lambda: len(live(node.address)) == 2)
     make(two, "led", 4, 2)
-    reach(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
+    wait_for_state(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
     martlet(two, "cluster", "drain", "2", "--execute")
-    reach(two, "balanced", lambda brokers: brokers[2]["state"] == "drained" and brokers[1]["now"]["leaders"] == 4)
+    wait_for_state(two, "balanced", lambda brokers: brokers[2]["state"] == "drained" and brokers[1]["now"]["leaders"] == 4)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance.drain=replicas")
     until(lambda: "the balance cannot make 4 moves away from lost or drained brokers" in martlet(two, "cluster", "health"))
     assert "led-0 cannot move: broker 2 is drained, and no broker" in martlet(two, "cluster", "balance")
     martlet(two, "cluster", "drain", "2", "--cancel")
-    reach(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
+    wait_for_state(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance=off", code=1)
     martlet(two, "cluster", "set", "martlet.balance=always", code=1)

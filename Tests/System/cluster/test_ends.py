@@ -1,4 +1,4 @@
-"""Ends of things: a topic that is deleted, a node that stops, a connection that is gone."""
+"""Cleanup after topic deletion, node shutdown and client disconnects."""
 import socket
 import struct
 import subprocess
@@ -11,7 +11,7 @@ def martlet(broker, *arguments, **options):
                           stdout=subprocess.PIPE, **options).stdout
 
 
-def test_a_topic_made_anew_has_nothing_of_the_old_one(broker):
+def test_recreated_topic_has_no_records_from_the_deleted_topic(broker):
     for generation in range(4):
         martlet(broker, "topic", "create", "again", "--partitions", "1")
         assert martlet(broker, "consume", "again", "--offset", "start", "-e") == b""
@@ -33,18 +33,18 @@ def fetch_request(topic: bytes, max_wait_ms: int) -> bytes:
     return struct.pack(">i", len(body)) + body
 
 
-def test_a_stop_does_not_wait_for_a_fetch_that_waits(broker):
+def test_shutdown_does_not_wait_for_a_pending_fetch(broker):
     martlet(broker, "topic", "create", "empty", "--partitions", "1")
     with socket.create_connection(("127.0.0.1", broker.port)) as connection:
         connection.sendall(fetch_request(b"empty", 3_600_000))
-        # An answer on another connection: the fetch was read before the question, and waits.
+        # A response on another connection shows that the broker has read the earlier fetch, which is now pending.
         martlet(broker, "topic", "list")
         broker.stop()
         length, = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
         assert len(connection.recv(length, socket.MSG_WAITALL)) == length
 
 
-def test_a_stop_that_is_asked_for_while_the_logs_are_opened_is_in_order(broker):
+def test_shutdown_during_log_loading_is_graceful(broker):
     martlet(broker, "topic", "create", "many", "--partitions", "200")
     broker.kill()
     broker.launch()
@@ -55,7 +55,7 @@ def test_a_stop_that_is_asked_for_while_the_logs_are_opened_is_in_order(broker):
     broker.start()
 
 
-def test_connections_that_go_while_they_wait_leave_nothing(broker):
+def test_disconnecting_with_a_pending_fetch_leaks_no_memory(broker):
     martlet(broker, "topic", "create", "empty", "--partitions", "1")
     request = fetch_request(b"empty", 3_600_000)
     for _ in range(2):

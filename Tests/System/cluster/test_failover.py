@@ -1,4 +1,4 @@
-"""A dead process is replaced long before its session ends, whatever it did for the cluster."""
+"""A killed node fails over long before its session expires, whatever its role in the cluster."""
 import pytest
 from failover import away_from, cluster, committed, controller, coordinator, leader, pause, replaced
 
@@ -11,7 +11,7 @@ def nodes(tmp_path):
     made.end()
 
 
-def test_the_partitions_of_a_killed_leader_take_writes_again(nodes):
+def test_killed_leader_coordinator_and_controller_fail_over_before_the_session_timeout(nodes):
     away_from(nodes, controller(nodes))
     killed = leader(nodes)
     pause(nodes, killed, lambda node: node.kill())

@@ -1,30 +1,30 @@
-"""A data folder belongs to one node of one cluster, and to one process."""
+"""A log directory belongs to one node of one cluster, and only one process can use it at a time."""
 import subprocess
 
 from harness import BINARY, free_port, until
 
 
-def start(broker, *settings):
-    """What a start on the broker's folder says, when it is to fail."""
+def startup_error(broker, *settings):
+    """Starts a broker on the given broker's log directory, expects it to fail, and returns its stderr."""
     words = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{broker.address}", "--set", f"log.dirs={broker.folder}"]
     done = subprocess.run(words + [f"--set={setting}" for setting in settings], capture_output=True, text=True, timeout=30)
     assert done.returncode == 1, done.stderr
     return done.stderr
 
 
-def test_a_folder_of_another_node_or_cluster_is_refused(make_broker):
+def test_log_directory_of_another_node_or_cluster_is_rejected(make_broker):
     broker = make_broker()
-    assert "use" in start(broker)
+    assert "use" in startup_error(broker)
     broker.stop()
     remedy = ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
-    assert f"{broker.folder} belongs to node 1, but node.id is 7{remedy}" in start(broker, "node.id=7")
-    said = start(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
+    assert f"{broker.folder} belongs to node 1, but node.id is 7{remedy}" in startup_error(broker, "node.id=7")
+    said = startup_error(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
     assert f"{broker.folder} belongs to cluster " in said and f"but cluster.id is AAAAAAAAAAAAAAAAAAAAAQ{remedy}" in said
     broker.start()
     broker.stop()
 
 
-def test_a_lone_node_that_is_given_three_voters_warns_that_it_stays_alone(make_broker):
+def test_standalone_node_warns_that_configured_voters_are_ignored(make_broker):
     warning = "controller.quorum.voters has no effect: the metadata log names other voters"
     broker = make_broker()
     broker.stop()
@@ -40,18 +40,18 @@ def test_a_lone_node_that_is_given_three_voters_warns_that_it_stays_alone(make_b
     broker.stop()
 
 
-def test_a_metadata_log_elsewhere_than_configured_is_named(make_broker_on, tmp_path):
+def test_metadata_log_in_an_unexpected_directory_is_reported(make_broker_on, tmp_path):
     first, second = tmp_path / "first", tmp_path / "second"
     broker = make_broker_on(first, f"log.dirs={first},{second}")
     broker.stop()
     for settings in ([f"log.dirs={second},{first}"], [f"log.dirs={first},{second}", f"metadata.log.dir={second}"]):
-        assert f"the metadata log is in {first}, but the configuration expects it in {second}" in start(broker, *settings)
+        assert f"the metadata log is in {first}, but the configuration expects it in {second}" in startup_error(broker, *settings)
     broker.start()
     broker.stop()
 
 
-# The keys of the file that comes with Apache Kafka for a single combined node.
-USUAL = """\
+# The settings in the server.properties that Apache Kafka ships for a single combined node.
+KAFKA_DEFAULT_CONFIG = """\
 process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=localhost:{controller}
@@ -79,9 +79,9 @@ log.retention.check.interval.ms=300000
 """
 
 
-def test_the_usual_file_of_kafka_is_taken(tmp_path):
+def test_default_kafka_server_properties_are_accepted(tmp_path):
     file = tmp_path / "server.properties"
-    file.write_text(USUAL.format(port=free_port(), controller=free_port(), folder=tmp_path / "data"))
+    file.write_text(KAFKA_DEFAULT_CONFIG.format(port=free_port(), controller=free_port(), folder=tmp_path / "data"))
     done = subprocess.run([str(BINARY), "config", "check", str(file)], capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, done.stdout + done.stderr
     cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()

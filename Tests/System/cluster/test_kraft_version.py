@@ -1,4 +1,4 @@
-"""Voters that the configuration names (kraft.version 0), and the upgrade by which the log names them (KIP-853)."""
+"""Static voters (kraft.version 0), and the upgrade to voters stored in the metadata log (KIP-853)."""
 import json
 import subprocess
 
@@ -9,8 +9,8 @@ from quorum_fixtures import cluster, create, live, make_node, nodes  # noqa: F40
 from replication_fixtures import three  # noqa: F401
 
 
-def level(node):
-    """The level of kraft.version that a node tells; 0 if it tells none."""
+def kraft_version(node):
+    """Returns the finalized kraft.version that a node reports, or 0 if it reports none."""
     admin = KafkaAdminClient(bootstrap_servers=node.address)
     try:
         return admin.describe_features()["kraft.version"].get("finalized", (0, 0))[1]
@@ -19,16 +19,16 @@ def level(node):
 
 
 def directories(nodes):
-    """The folders of the voters, as the leader knows them."""
+    """Returns each voter's directory ID, as known to the quorum leader."""
     replicas = json.loads(martlet(nodes, "cluster", "quorum", "-o", "json"))["replicas"]
     return {entry["node"]: entry["directory"] for entry in replicas if entry["role"] != "observer"}
 
 
-def test_the_configuration_names_the_voters_until_the_upgrade(three):
-    assert [level(node) for node in three] == [0, 0, 0]
+def test_static_quorum_is_upgraded_to_dynamic_voters(three):
+    assert [kraft_version(node) for node in three] == [0, 0, 0]
     admin = KafkaAdminClient(bootstrap_servers=three[0].address)
     assert admin.update_features({"kraft.version": 1}) == {"kraft.version": "OK"}
-    until(lambda: [level(node) for node in three] == [1, 1, 1])
+    until(lambda: [kraft_version(node) for node in three] == [1, 1, 1])
     assert admin.update_features({"kraft.version": 1}) == {"kraft.version": "OK"}
     admin.close()
     named = directories(three)
@@ -39,14 +39,14 @@ def test_the_configuration_names_the_voters_until_the_upgrade(three):
     for node in three:
         node.start()
     healthy(three)
-    assert [level(node) for node in three] == [1, 1, 1] and directories(three) == named
+    assert [kraft_version(node) for node in three] == [1, 1, 1] and directories(three) == named
     for node in three:
         found = json.loads(subprocess.run(
             [str(BINARY), "cluster", "image", str(node.folder), "-o", "json"], capture_output=True, text=True, check=True).stdout)
         assert found["kraftVersion"] == 1 and {voter["id"]: voter["directoryId"] for voter in found["voters"]} == named
 
 
-def test_formatting_takes_the_level_of_the_quorum(make_node, cluster):
+def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     node = make_node(20000, controller_quorum_voters="1@127.0.0.1:20000")
 
     def format(*words):

@@ -1,4 +1,4 @@
-"""Answers about many partitions go out within bounds: who does not read them costs no more than a few."""
+"""Memory for large Metadata responses is bounded: a client that does not read them has only a few buffered."""
 import socket
 import struct
 import subprocess
@@ -7,11 +7,12 @@ import pytest
 from harness import BINARY, until
 
 PARTITIONS = 3000
-# So many that what else the broker does meanwhile, such as a checkpoint of all partitions, weighs little beside them.
+# Enough connections that the broker's background work, such as checkpointing all partitions, is negligible by
+# comparison.
 CONNECTIONS = 32
 REQUESTS = 120
-# What a connection may hold: an answer, and unsent bytes up to the bound beyond which nothing more is read.
-HELD_KIB_MAX = 2 * 1024
+# The budget per connection: one response, plus unsent bytes up to the limit at which the broker stops reading requests.
+MAX_BUFFERED_KIB = 2 * 1024
 
 
 def request(correlation):
@@ -30,30 +31,31 @@ def receive(connection, count):
 
 
 @pytest.mark.release
-def test_answers_that_nobody_reads_are_bounded(broker):
+def test_memory_for_unread_responses_is_bounded(broker):
     subprocess.run([BINARY, "topic", "create", "many", "--partitions", str(PARTITIONS), "--timeout", "60s", "-b", broker.address],
                    check=True, capture_output=True)
     connections = [socket.create_connection(("127.0.0.1", broker.port)) for _ in range(CONNECTIONS)]
 
-    def answer_size():
+    def response_size():
         connections[0].sendall(request(0))
         size = struct.unpack(">i", receive(connections[0], 4))[0]
         receive(connections[0], size)
-        # All answers together are far more than what may be held. A slow machine shows so many partitions a little later.
-        return size if size * REQUESTS > 4 * HELD_KIB_MAX * 1024 else None
+        # The responses must add up to far more than the budget. On a slow machine, this many partitions take a moment
+        # to appear.
+        return size if size * REQUESTS > 4 * MAX_BUFFERED_KIB * 1024 else None
 
-    size = until(answer_size, 30, "the partitions are not shown")
+    size = until(response_size, 30, "the partitions are not shown")
     before = broker.resident_kib()
     for connection in connections:
         for number in range(REQUESTS):
             connection.sendall(request(number))
-    # Whoever asks now is answered behind all that was begun for the others.
+    # This request is answered after all the work already started for the other connections.
     with socket.create_connection(("127.0.0.1", broker.port)) as witness:
         witness.sendall(request(7))
         receive(witness, 4 + struct.unpack(">i", receive(witness, 4))[0] - 4)
     growth = broker.resident_kib() - before
     print(f"{growth} KiB held")
-    assert growth < CONNECTIONS * HELD_KIB_MAX
+    assert growth < CONNECTIONS * MAX_BUFFERED_KIB
     for connection in connections[:4]:
         for number in range(REQUESTS):
             length, correlation = struct.unpack(">ii", receive(connection, 8))

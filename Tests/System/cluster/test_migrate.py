@@ -1,4 +1,4 @@
-"""Docs/migrate.md: all nodes of a running cluster are replaced, under load, by the commands that stand there."""
+"""Replaces every node of a running cluster under load, using the commands in Docs/migrate.md."""
 import subprocess
 
 from harness import BINARY, free_port
@@ -42,7 +42,7 @@ def test_new_nodes_take_over_a_running_cluster(tmp_path):
     ports = {node: free_port() for node in (1, 2, 3)}
     brokers = ",".join(f"127.0.0.1:{port}" for port in ports.values())
     controllers = ",".join(f"127.0.0.1:{port + 1}" for port in ports.values())
-    # The voters stand in the metadata log, as in a cluster of Kafka 4.
+    # The voters are stored in the metadata log, as in a Kafka 4 cluster.
     voters = ",".join(f"{node}@127.0.0.1:{port + 1}:{martlet('storage', 'random-uuid')}" for node, port in ports.items())
     cluster = martlet("storage", "random-uuid")
     processes = []

@@ -1,4 +1,4 @@
-"""Replicas that move between the log folders of their broker (KIP-113), with records coming and going meanwhile."""
+"""Moving replicas between a broker's log directories (KIP-113) while records are produced and deleted."""
 import json
 import shutil
 import signal
@@ -18,8 +18,8 @@ from replication_fixtures import addresses, described, in_sync, make
 TOPIC = "moved"
 
 
-class Stream:
-    """Produces numbers until it is ended; every one is acknowledged, in order."""
+class BackgroundProducer:
+    """Produces sequential numbers until stopped. Every record must be acknowledged, in order."""
 
     def __init__(self, address):
         self.acknowledged, self.failed = [], []
@@ -76,8 +76,8 @@ def records(address):
     return found
 
 
-class Folders:
-    """A broker with two log folders, and an admin of it."""
+class JbodBroker:
+    """A broker with two log directories, and admin helpers for it."""
 
     def __init__(self, make, root, *settings, environment=None):
         self.paths = [root / "first", root / "second"]
@@ -89,199 +89,199 @@ class Folders:
         admin = AdminClient({"bootstrap.servers": self.address})
         admin.create_topics([NewTopic(TOPIC, 1, 1, config=config)])[TOPIC].result(timeout=30)
 
-    def ask(self, topic, path):
+    def move(self, topic, path):
         admin = KafkaAdminClient(bootstrap_servers=self.address)
         (code,) = admin.alter_replica_log_dirs({(topic, 0, 1): str(path)}).values()
         admin.close()
         return code
 
     def logs(self):
-        """(folder, whether it is a copy, how far it is behind) of the partition's logs."""
+        """Returns (log directory, is future replica, offset lag) for each log of the partition."""
         admin = KafkaAdminClient(bootstrap_servers=self.address)
-        (told,) = admin.describe_log_dirs()
+        (dir_info,) = admin.describe_log_dirs()
         admin.close()
         return sorted(
             (folder["log_dir"], log["is_future_key"], log["offset_lag"])
-            for folder in told["log_dirs"] for topic in folder["topics"] if topic["name"] == TOPIC
+            for folder in dir_info["log_dirs"] for topic in folder["topics"] if topic["name"] == TOPIC
             for log in topic["partitions"])
 
-    def place(self):
-        """The folder that serves the partition now."""
-        (path,) = (path for path, is_copy, _ in self.logs() if not is_copy)
+    def current_dir(self):
+        """Returns the log directory that currently serves the partition."""
+        (path,) = (path for path, is_future, _ in self.logs() if not is_future)
         return next(folder for folder in self.paths if str(folder) == path)
 
-    def other(self):
-        return next(folder for folder in self.paths if folder != self.place())
+    def other_dir(self):
+        return next(folder for folder in self.paths if folder != self.current_dir())
 
-    def at_home(self, folder):
+    def is_only_in(self, folder):
         return self.logs() == [(str(folder), False, 0)]
 
 
 @pytest.fixture
-def make_folders(make_broker_on, tmp_path):
-    return lambda *settings, environment=None: Folders(make_broker_on, tmp_path, *settings, environment=environment)
+def make_jbod(make_broker_on, tmp_path):
+    return lambda *settings, environment=None: JbodBroker(make_broker_on, tmp_path, *settings, environment=environment)
 
 
-def slow(rate):
+def move_throttle(rate):
     return f"replica.alter.log.dirs.io.max.bytes.per.second={rate}"
 
 
 @pytest.mark.release
-def test_a_replica_moves_there_and_back_under_load(make_folders, tmp_path):
+def test_a_replica_moves_there_and_back_under_load(make_jbod, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path)
-    # While the copy is made durable, more records come.
+    # Slow down fsync so that more records arrive while the future replica is being flushed.
     disk.sync_delay_us = 20_000
-    folders = make_folders("log.segment.bytes=1048576", environment=disk.environment)
-    folders.create()
-    fill(folders.address, 20000)
-    stream = Stream(folders.address)
-    home = folders.place()
-    for target in (folders.other(), home):
+    jbod = make_jbod("log.segment.bytes=1048576", environment=disk.environment)
+    jbod.create()
+    fill(jbod.address, 20000)
+    stream = BackgroundProducer(jbod.address)
+    home = jbod.current_dir()
+    for target in (jbod.other_dir(), home):
         before = len(stream.acknowledged)
-        assert folders.ask(TOPIC, target) is errors.NoError
-        until(lambda: folders.place() == target, 60)
+        assert jbod.move(TOPIC, target) is errors.NoError
+        until(lambda: jbod.current_dir() == target, 60)
         until(lambda: len(stream.acknowledged) > before + 100)
     acknowledged = stream.end()
-    until(lambda: folders.at_home(home))
-    found = records(folders.address)
+    until(lambda: jbod.is_only_in(home))
+    found = records(jbod.address)
     assert [offset for offset, _ in found] == list(range(len(found)))
     assert found[20000:] == acknowledged
-    folders.broker.stop()
-    folders.broker.start()
-    assert records(folders.address) == found and folders.at_home(home)
+    jbod.broker.stop()
+    jbod.broker.start()
+    assert records(jbod.address) == found and jbod.is_only_in(home)
 
 
-def test_a_cordoned_folder_gets_no_new_replica(make_folders, tmp_path):
-    folders = make_folders(f"cordoned.log.dirs={tmp_path / 'first'}")
-    admin = AdminClient({"bootstrap.servers": folders.address})
+def test_cordoned_log_directory_gets_no_new_replicas(make_jbod, tmp_path):
+    jbod = make_jbod(f"cordoned.log.dirs={tmp_path / 'first'}")
+    admin = AdminClient({"bootstrap.servers": jbod.address})
     for _ in range(3):
-        folders.create()
-        until(folders.logs)
-        assert folders.place() == folders.paths[1]
-        assert folders.ask(TOPIC, folders.paths[0]) is not errors.NoError and folders.at_home(folders.paths[1])
+        jbod.create()
+        until(jbod.logs)
+        assert jbod.current_dir() == jbod.paths[1]
+        assert jbod.move(TOPIC, jbod.paths[0]) is not errors.NoError and jbod.is_only_in(jbod.paths[1])
         admin.delete_topics([TOPIC])[TOPIC].result(timeout=30)
-        until(lambda: not folders.logs())
+        until(lambda: not jbod.logs())
 
 
-def test_the_copy_is_described_and_the_same_folder_ends_the_move(make_folders):
-    folders = make_folders(slow(100_000))
-    folders.create()
-    fill(folders.address, 5000)
-    home, target = folders.place(), folders.other()
-    assert folders.ask(TOPIC, target) is errors.NoError
-    copy = until(lambda: next((log for log in folders.logs() if log[1]), None))
+def test_future_replica_is_described_and_moving_back_cancels_the_move(make_jbod):
+    jbod = make_jbod(move_throttle(100_000))
+    jbod.create()
+    fill(jbod.address, 5000)
+    home, target = jbod.current_dir(), jbod.other_dir()
+    assert jbod.move(TOPIC, target) is errors.NoError
+    copy = until(lambda: next((log for log in jbod.logs() if log[1]), None))
     assert copy[0] == str(target) and 0 < copy[2] <= 5000
-    assert folders.ask(TOPIC, target) is errors.NoError
+    assert jbod.move(TOPIC, target) is errors.NoError
     assert len(list(target.glob(f"{TOPIC}-0.*-future"))) == 1
-    assert folders.ask(TOPIC, home) is errors.NoError
-    assert folders.at_home(home)
+    assert jbod.move(TOPIC, home) is errors.NoError
+    assert jbod.is_only_in(home)
     until(lambda: not list(target.glob(f"{TOPIC}-0*")))
-    assert len(records(folders.address)) == 5000
+    assert len(records(jbod.address)) == 5000
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
-def test_a_restart_in_the_middle_goes_on(make_folders, end):
-    folders = make_folders(slow(300_000))
-    folders.create()
-    fill(folders.address, 5000)
-    found = records(folders.address)
-    target = folders.other()
-    folders.ask(TOPIC, target)
-    until(lambda: any(is_copy and lag < 5000 for _, is_copy, lag in folders.logs()))
-    getattr(folders.broker, end)()
-    folders.broker.settings[-1] = slow(1_000_000_000)
-    folders.broker.start()
-    until(lambda: folders.at_home(target), 60)
-    assert records(folders.address) == found
-    fill(folders.address, 100)
-    folders.broker.stop()
-    folders.broker.start()
-    assert len(records(folders.address)) == 5100 and folders.at_home(target)
+def test_move_resumes_after_a_restart(make_jbod, end):
+    jbod = make_jbod(move_throttle(300_000))
+    jbod.create()
+    fill(jbod.address, 5000)
+    found = records(jbod.address)
+    target = jbod.other_dir()
+    jbod.move(TOPIC, target)
+    until(lambda: any(is_future and lag < 5000 for _, is_future, lag in jbod.logs()))
+    getattr(jbod.broker, end)()
+    jbod.broker.settings[-1] = move_throttle(1_000_000_000)
+    jbod.broker.start()
+    until(lambda: jbod.is_only_in(target), 60)
+    assert records(jbod.address) == found
+    fill(jbod.address, 100)
+    jbod.broker.stop()
+    jbod.broker.start()
+    assert len(records(jbod.address)) == 5100 and jbod.is_only_in(target)
 
 
-def test_of_two_logs_the_one_that_the_cluster_knows_of_is_served(make_folders):
-    folders = make_folders()
-    folders.create()
-    fill(folders.address, 1000)
-    home, target = folders.place(), folders.other()
-    folders.broker.stop()
-    # What a folder held that comes back after its replica has moved to the other.
-    older = shutil.copytree(home / f"{TOPIC}-0", folders.paths[0].parent / "older")
-    folders.broker.start()
-    fill(folders.address, 500)
-    folders.ask(TOPIC, target)
-    until(lambda: folders.at_home(target))
-    found = records(folders.address)
-    folders.broker.stop()
+def test_directory_assignment_in_metadata_decides_between_duplicate_logs(make_jbod):
+    jbod = make_jbod()
+    jbod.create()
+    fill(jbod.address, 1000)
+    home, target = jbod.current_dir(), jbod.other_dir()
+    jbod.broker.stop()
+    # Save a stale copy to simulate a directory that comes back online after its replica has moved to the other one.
+    older = shutil.copytree(home / f"{TOPIC}-0", jbod.paths[0].parent / "older")
+    jbod.broker.start()
+    fill(jbod.address, 500)
+    jbod.move(TOPIC, target)
+    until(lambda: jbod.is_only_in(target))
+    found = records(jbod.address)
+    jbod.broker.stop()
     older.rename(home / f"{TOPIC}-0")
-    folders.broker.start()
-    until(lambda: folders.at_home(target))
-    assert records(folders.address) == found and len(found) == 1500
+    jbod.broker.start()
+    until(lambda: jbod.is_only_in(target))
+    assert records(jbod.address) == found and len(found) == 1500
     assert (home / f"{TOPIC}-0").exists()
 
 
-def test_a_change_that_was_interrupted_between_its_names_is_ended(make_folders):
-    folders = make_folders(slow(1_000_000_000))
-    folders.create()
-    fill(folders.address, 1000)
-    found = records(folders.address)
-    target = folders.other()
-    folders.ask(TOPIC, target)
-    until(lambda: folders.at_home(target))
-    folders.broker.kill()
-    # As if the process had ended before the copy got its name, when the former log had lost it.
+def test_swap_interrupted_between_renames_is_completed_on_startup(make_jbod):
+    jbod = make_jbod(move_throttle(1_000_000_000))
+    jbod.create()
+    fill(jbod.address, 1000)
+    found = records(jbod.address)
+    target = jbod.other_dir()
+    jbod.move(TOPIC, target)
+    until(lambda: jbod.is_only_in(target))
+    jbod.broker.kill()
+    # Simulate a crash after the old log was renamed but before the future log took its name.
     copy = (target / f"{TOPIC}-0").rename(target / f"{TOPIC}-0.{'0' * 32}-future")
     (copy / "copy-complete").touch()
-    folders.broker.start()
-    until(lambda: folders.at_home(target))
-    assert records(folders.address) == found
+    jbod.broker.start()
+    until(lambda: jbod.is_only_in(target))
+    assert records(jbod.address) == found
 
 
-def test_what_is_deleted_meanwhile_stays_deleted(make_folders):
-    folders = make_folders(slow(300_000))
-    folders.create()
-    fill(folders.address, 5000)
-    target = folders.other()
-    folders.ask(TOPIC, target)
-    until(lambda: any(is_copy and lag < 5000 for _, is_copy, lag in folders.logs()))
-    admin = AdminClient({"bootstrap.servers": folders.address})
+def test_records_deleted_during_a_move_stay_deleted(make_jbod):
+    jbod = make_jbod(move_throttle(300_000))
+    jbod.create()
+    fill(jbod.address, 5000)
+    target = jbod.other_dir()
+    jbod.move(TOPIC, target)
+    until(lambda: any(is_future and lag < 5000 for _, is_future, lag in jbod.logs()))
+    admin = AdminClient({"bootstrap.servers": jbod.address})
     position = TopicPartition(TOPIC, 0, 4321)
     assert next(iter(admin.delete_records([position]).values())).result(timeout=20).low_watermark == 4321
-    until(lambda: folders.at_home(target), 60)
-    assert records(folders.address)[0][0] == 4321
-    folders.broker.process.send_signal(signal.SIGKILL)
-    folders.broker.process.wait()
-    folders.broker.start()
-    assert records(folders.address)[0][0] == 4321
+    until(lambda: jbod.is_only_in(target), 60)
+    assert records(jbod.address)[0][0] == 4321
+    jbod.broker.process.send_signal(signal.SIGKILL)
+    jbod.broker.process.wait()
+    jbod.broker.start()
+    assert records(jbod.address)[0][0] == 4321
 
 
-def test_a_topic_that_is_deleted_takes_its_copy_along(make_folders):
-    folders = make_folders(slow(100_000))
-    folders.create()
-    fill(folders.address, 3000)
-    target = folders.other()
-    folders.ask(TOPIC, target)
-    until(lambda: len(folders.logs()) == 2)
-    admin = AdminClient({"bootstrap.servers": folders.address})
+def test_deleting_a_topic_deletes_its_future_replica(make_jbod):
+    jbod = make_jbod(move_throttle(100_000))
+    jbod.create()
+    fill(jbod.address, 3000)
+    target = jbod.other_dir()
+    jbod.move(TOPIC, target)
+    until(lambda: len(jbod.logs()) == 2)
+    admin = AdminClient({"bootstrap.servers": jbod.address})
     admin.delete_topics([TOPIC])[TOPIC].result(timeout=20)
-    until(lambda: folders.logs() == [] and not list(target.glob(f"{TOPIC}-0*")))
-    folders.create()
-    fill(folders.address, 10)
-    assert len(records(folders.address)) == 10
+    until(lambda: jbod.logs() == [] and not list(target.glob(f"{TOPIC}-0*")))
+    jbod.create()
+    fill(jbod.address, 10)
+    assert len(records(jbod.address)) == 10
 
 
-def test_what_cannot_be_moved_is_refused_as_kafka_does(make_folders, tmp_path):
-    folders = make_folders()
-    folders.create()
-    assert folders.ask(TOPIC, tmp_path / "third") is errors.LogDirNotFoundError
-    assert folders.ask("unknown", folders.paths[0]) is errors.UnknownTopicOrPartitionError
-    assert folders.ask(TOPIC, folders.place()) is errors.NoError
-    assert len(folders.logs()) == 1
+def test_invalid_moves_return_the_same_errors_as_kafka(make_jbod, tmp_path):
+    jbod = make_jbod()
+    jbod.create()
+    assert jbod.move(TOPIC, tmp_path / "third") is errors.LogDirNotFoundError
+    assert jbod.move("unknown", jbod.paths[0]) is errors.UnknownTopicOrPartitionError
+    assert jbod.move(TOPIC, jbod.current_dir()) is errors.NoError
+    assert len(jbod.logs()) == 1
 
 
 @pytest.fixture
-def cluster_of_folders(make_node, tmp_path):
-    """Three nodes with two log folders each; the metadata is in the first."""
+def jbod_cluster(make_node, tmp_path):
+    """Three nodes with two log directories each. The metadata log is in the first directory."""
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
     made = []
@@ -296,26 +296,26 @@ def cluster_of_folders(make_node, tmp_path):
     return made
 
 
-def ids(node):
-    """The ids of a node's folders."""
+def directory_ids(node):
+    """Returns the IDs of a node's log directories."""
     return [
         next(line.split("=")[1] for line in (path / "meta.properties").read_text().splitlines() if line.startswith("directory.id"))
         for path in node.paths]
 
 
-def told(node, number):
-    """The folder of the replica on broker `number`, as the metadata of a node says."""
+def assigned_directory_id(node, number):
+    """Returns the directory ID of the replica on broker `number`, according to the metadata on `node`."""
     found = subprocess.run(
         [str(BINARY), "cluster", "image", str(node.paths[0]), "-o", "json"], capture_output=True, text=True)
     (partition,) = next(topic for topic in json.loads(found.stdout)["topics"] if topic["name"] == TOPIC)["partitions"]
     return partition["directories"][partition["replicas"].index(number)]
 
 
-def test_leader_and_follower_move_under_load_and_lose_nothing(cluster_of_folders):
-    nodes = cluster_of_folders
+def test_leader_and_follower_move_under_load_and_lose_nothing(jbod_cluster):
+    nodes = jbod_cluster
     make(nodes, TOPIC, 1, 3, min_insync_replicas="2")
     fill(addresses(nodes), 8000)
-    stream = Stream(addresses(nodes))
+    stream = BackgroundProducer(addresses(nodes))
     places = {}
     for node in nodes:
         (home,) = (path for path in node.paths if (path / f"{TOPIC}-0").is_dir())
@@ -327,7 +327,7 @@ def test_leader_and_follower_move_under_load_and_lose_nothing(cluster_of_folders
     for node in nodes:
         target = places[node.number]
         until(lambda: (target / f"{TOPIC}-0").is_dir(), 90)
-        until(lambda: told(node, node.number) == ids(node)[node.paths.index(target)])
+        until(lambda: assigned_directory_id(node, node.number) == directory_ids(node)[node.paths.index(target)])
     known = len(stream.acknowledged)
     until(lambda: len(stream.acknowledged) > known + 200)
     in_sync(nodes, TOPIC, 3)

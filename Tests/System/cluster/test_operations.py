@@ -1,4 +1,4 @@
-"""A cluster of three real processes as its operators touch it: losing nodes under load, restarting, commands."""
+"""Operating a three-process cluster: node failures under load, restarts and admin commands."""
 import json
 import shutil
 import signal
@@ -34,7 +34,7 @@ def test_a_leader_killed_under_load_loses_nothing(three):
     check(writers, three)
 
 
-def test_a_rolling_restart_shows_only_errors_that_pass(three):
+def test_rolling_restart_causes_only_retriable_errors(three):
     make(three, "rolling", 3, min_insync_replicas="2")
     in_sync(three, "rolling", 3)
     writers = [Writer(addresses(three), "rolling", partition) for partition in range(3)]
@@ -67,7 +67,8 @@ def test_two_of_three_down_refuses_writes_and_serves_reads(three):
     make(three, "lone", 1, min_insync_replicas="2")
     in_sync(three, "lone", 3)
     produce(three, "lone", range(100))
-    # The quorum must live for the in-sync set to shrink: the brokers go one after the other, and what is left is read from.
+    # The ISR can shrink only while the quorum is available, so stop the brokers one at a time and then read from the
+    # survivor.
     number = described(three, "lone")[0].leader
     leader = node_of(three, number)
     others = [node for node in three if node is not leader]
@@ -86,7 +87,7 @@ def test_two_of_three_down_refuses_writes_and_serves_reads(three):
     produce(three, "lone", range(200, 300))
 
 
-def test_health_tells_what_is_wrong_by_its_exit_code(three):
+def test_health_exit_code_reflects_the_problem(three):
     make(three, "health", 3, min_insync_replicas="2")
     in_sync(three, "health", 3)
     make(three, "single", 3, 1)
@@ -102,7 +103,7 @@ def test_health_tells_what_is_wrong_by_its_exit_code(three):
     until(lambda: all("single" not in topics(node) for node in others))
     martlet(others, "cluster", "health", code=10)
     others[0].kill()
-    # The leader of the quorum, if it is what is left, gives up when it has not heard of a majority for a while.
+    # If the survivor is the quorum leader, it resigns after not hearing from a majority for a while.
     until(lambda: subprocess.run(
         [str(BINARY), "cluster", "health", "--timeout", "4s", "-b", addresses(three)], capture_output=True).returncode == 12)
     victim.start()
@@ -111,7 +112,7 @@ def test_health_tells_what_is_wrong_by_its_exit_code(three):
     assert json.loads(martlet(three, "cluster", "status", "-o", "json"))["brokers"] == 3
 
 
-def test_a_node_that_waits_for_its_quorum_names_who_is_missing(make_node):
+def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
     ports = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1))
     node = make_node(ports[0], controller_quorum_voters=voters)
@@ -123,7 +124,7 @@ def test_a_node_that_waits_for_its_quorum_names_who_is_missing(make_node):
     until(lambda: missing in node.log.read_text(), 30)
 
 
-def test_health_tells_of_full_disks_and_of_folders_that_cannot_be_used(make_broker_on, tmp_path):
+def test_health_reports_full_disks_and_offline_log_directories(make_broker_on, tmp_path):
     full = make_broker_on(tmp_path / "full", f"martlet.disk.reserve.bytes={2 ** 60}")
     said = until(lambda: json.loads(subprocess.run(
         [BINARY, "cluster", "health", "-o", "json", "-b", full.address], capture_output=True).stdout)["problems"])
@@ -131,7 +132,7 @@ def test_health_tells_of_full_disks_and_of_folders_that_cannot_be_used(make_brok
     martlet([full], "cluster", "health", code=11)
     lame = make_broker_on(tmp_path / "good", f"log.dirs={tmp_path}/good,{tmp_path}/file")
     lame.stop()
-    # A file in the place of a folder.
+    # Replace the log directory with a regular file.
     shutil.rmtree(tmp_path / "file")
     (tmp_path / "file").write_text("")
     lame.start()
@@ -139,7 +140,7 @@ def test_health_tells_of_full_disks_and_of_folders_that_cannot_be_used(make_brok
     assert [problem["kind"] for problem in said] == ["offline-folder"] and str(tmp_path / "file") in said[0]["text"]
 
 
-def test_a_drained_broker_leads_nothing_and_a_decommissioned_one_is_gone(three, make_node):
+def test_drain_moves_leadership_and_decommission_removes_the_broker(three, make_node):
     servers = three[0].settings["controller.quorum.voters"].split(",")
     fourth = make_node(controller_quorum_bootstrap_servers=",".join(server.split("@")[1] for server in servers))
     fourth.start()
@@ -149,7 +150,7 @@ def test_a_drained_broker_leads_nothing_and_a_decommissioned_one_is_gone(three, 
     assert json.loads(martlet(three, "cluster", "drain", "4", "-o", "json"))["executed"] is False
     assert any(p.leader == 4 for p in described(three, "work").values())
     martlet(three, "cluster", "drain", "4", "--execute")
-    # Whoever is asked may be a moment behind the node that the command looked at.
+    # The broker that responds may lag slightly behind the one that the command checked.
     until(lambda: all(p.leader != 4 and p.replicas[0] != 4 for p in described(three, "work").values()))
     martlet(three, "cluster", "drain", "4", "--replicas", "--execute")
     until(lambda: all(4 not in p.replicas for p in described(three, "work").values()))
@@ -162,14 +163,14 @@ def test_a_drained_broker_leads_nothing_and_a_decommissioned_one_is_gone(three, 
     until(lambda: [row["node"] for row in json.loads(martlet(three, "cluster", "nodes", "-o", "json"))] == [1, 2, 3])
     martlet(three, "cluster", "reassign", "work", "--to", "1,9", code=3)
     martlet(three, "cluster", "elect", "preferred", "work:0:1", code=2)
-    # It asks, and here is nobody.
+    # An unclean election needs confirmation, and there is no terminal to prompt on.
     martlet(three, "cluster", "elect", "unclean", "work", code=2)
     martlet(three, "cluster", "reassign", "work", "--to", "1,2", "-r", "2", "--execute")
     until(lambda: all(sorted(p.replicas) == [1, 2] for p in described(three, "work").values()))
     assert sorted(consume(three, "work", 1000, 8)) == list(range(1000))
 
 
-def test_whom_people_elect_leads_at_once_though_it_lacks_records(three):
+def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three):
     make(three, "work", factor=2, min_insync_replicas="1")
     in_sync(three, "work", 2)
     produce(three, "work", range(100))
@@ -192,7 +193,7 @@ def test_whom_people_elect_leads_at_once_though_it_lacks_records(three):
 
 
 @pytest.mark.release
-def test_no_fault_of_nodes_network_and_disk_costs_a_record():
+def test_node_network_and_disk_faults_lose_no_records():
     done = subprocess.run(
         [sys.executable, str(ROOT / "Tools/scripts/chaos"), str(CHAOS_SECONDS), "20261121"], capture_output=True, text=True,
         timeout=CHAOS_SECONDS + 600)
@@ -206,13 +207,13 @@ def console(node):
 
 
 def voter_silence(nodes, voter):
-    """Seconds for which the leader of the quorum has not heard of it; 0 while nobody counts them."""
+    """Returns the seconds since the quorum leader last heard from the voter, or 0 while no node reports the metric."""
     rows = json.loads(martlet(nodes, "cluster", "metrics", "voter_silence", "-o", "json"))
     return max((row["value"] for row in rows if f'voter="{voter}"' in row["name"]), default=0)
 
 
-def test_a_lost_voter_is_told_by_all_that_are_asked(make_node):
-    """Its brokers are well, so that only the quorum tells of it."""
+def test_lost_voter_is_reported_by_console_health_doctor_and_metrics(make_node):
+    """All brokers are healthy, so only the quorum state reveals the lost voter."""
     ports = [free_port() for _ in range(3)]
     settings = {"controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
                 "martlet_admin_listener": "http://127.0.0.1:0"}
@@ -228,11 +229,11 @@ def test_a_lost_voter_is_told_by_all_that_are_asked(make_node):
     said = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10))
     assert [problem["kind"] for problem in said["problems"]] == ["silent-voter"]
     assert "the cluster has 1 problem at the moment: voter 3 does not follow" in martlet(brokers, "doctor", code=1)
-    # If the lost one led the quorum, its successor counts from its own election.
+    # If the lost voter was the quorum leader, its successor measures the silence from its own election.
     until(lambda: voter_silence(brokers, 3) > 10, 60)
 
 
-def test_a_broker_that_is_down_is_a_few_lines(three):
+def test_health_summarizes_a_down_broker_in_a_few_lines(three):
     make(three, "wide", 40)
     in_sync(three, "wide", 3)
     three[2].kill()

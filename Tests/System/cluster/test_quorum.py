@@ -1,5 +1,7 @@
-"""Three real processes that are a cluster: a quorum of combined nodes, one of which is killed or stalls while it decides; and
-a broker that comes late."""
+"""A three-process quorum of combined nodes.
+
+Covers killing or pausing the active controller, and a broker that joins late.
+"""
 import signal
 import subprocess
 
@@ -19,7 +21,7 @@ def test_three_nodes_elect_another_controller(nodes):
     for node in others:
         until(lambda: {f"made-by-{n}" for n in (1, 2, 3)} <= topics(node))
         create(node, f"after-{node.number}")
-    # The dead broker is fenced when its session is over, and comes back.
+    # The killed broker is fenced when its session expires, and rejoins after a restart.
     for node in others:
         until(lambda: len(live(node.address)) == 2)
     leader.start()
@@ -28,26 +30,27 @@ def test_three_nodes_elect_another_controller(nodes):
     until(lambda: {f"after-{node.number}" for node in others} <= topics(leader))
 
 
-def test_a_command_at_the_port_of_a_controller_says_which_one_is_meant(make_node):
+def test_command_sent_to_a_controller_port_explains_the_mistake(make_node):
     port = free_port()
     node = make_node(port, controller_quorum_voters=f"1@127.0.0.1:{port}")
     node.start()
     until(lambda: live(node.address))
 
-    def ask(*words):
+    def run_on_controller(*words):
         return subprocess.run([str(BINARY), *words, "-b", f"127.0.0.1:{port}"], capture_output=True, text=True, timeout=30)
 
     for words in (["cluster", "health"], ["topic", "list"], ["consume", "t", "-e"], ["consume", "t", "-g", "g"]):
-        done = ask(*words)
+        done = run_on_controller(*words)
         assert done.returncode == 2 and "port of a controller" in done.stderr and "martlet cluster quorum" in done.stderr, done
-    assert "leader" in ask("cluster", "quorum").stdout
+    assert "leader" in run_on_controller("cluster", "quorum").stdout
 
 
-def test_a_node_that_waits_for_the_others_stops_in_order(make_node):
+def test_node_waiting_for_quorum_shuts_down_gracefully(make_node):
     ports = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1))
     node = make_node(ports[0], controller_quorum_voters=voters)
-    # As soon as it hears of it, and when it can be reached, and so has begun to wait.
+    # Send SIGTERM first as soon as the node handles signals, then once its port is open and it is waiting for the
+    # quorum.
     for is_waiting in [lambda: True, lambda: is_open(ports[0])]:
         node.start()
         until(lambda: takes_signals(node.process) and is_waiting())
@@ -56,7 +59,7 @@ def test_a_node_that_waits_for_the_others_stops_in_order(make_node):
         assert (node.folder / ".kafka_cleanshutdown").exists()
 
 
-def test_a_controller_that_stalls_is_replaced_and_follows_when_it_goes_on(nodes):
+def test_paused_controller_is_replaced_and_resumes_as_a_follower(nodes):
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     leader = until(lambda: next((node for node in nodes if node.leads()), None))
@@ -70,17 +73,17 @@ def test_a_controller_that_stalls_is_replaced_and_follows_when_it_goes_on(nodes)
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     create(leader, "made-afterwards")
-    # All stop in order, one after the other.
+    # All nodes shut down gracefully, one at a time.
     for node in nodes:
         node.process.send_signal(signal.SIGTERM)
         assert node.process.wait(timeout=60) == 0, node.log.read_text()
 
 
-def test_a_broker_that_comes_late_takes_a_snapshot(nodes, make_node):
+def test_late_broker_catches_up_from_a_snapshot(nodes, make_node):
     until(lambda: len(live(nodes[0].address)) == 3)
     for number in range(40):
         create(nodes[number % 3], f"topic-{number}")
-    # Until the first records are gone.
+    # Create topics until the first metadata segment has been deleted.
     first = "__cluster_metadata-0/00000000000000000000.log"
     until(lambda: not any((node.folder / first).exists() for node in nodes) or create_more(nodes))
     servers = nodes[0].settings["controller.quorum.voters"].split(",")
@@ -96,12 +99,12 @@ made_more = [0]
 
 
 def create_more(nodes):
-    """One topic more, for the log to grow."""
+    """Creates another topic to grow the metadata log."""
     made_more[0] += 1
     create(nodes[0], f"more-{made_more[0]}")
 
 
-def test_voters_of_the_log_can_be_formatted_and_described(make_node, cluster):
+def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
     ports = [free_port() for _ in range(3)]
     directories = [
         subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
@@ -123,7 +126,7 @@ def test_voters_of_the_log_can_be_formatted_and_described(make_node, cluster):
     rows = [line.split() for line in said.stdout.splitlines()[1:]]
     assert sorted(row[1] for row in rows) == ["follower", "follower", "leader"]
     assert {row[5] for row in rows} == set(directories)
-    # Who leaves for good takes the vote along.
+    # Decommissioning a node also removes it from the voter set.
     removal = subprocess.Popen(
         [str(BINARY), "cluster", "decommission", "3", "--execute", "-b", nodes[0].address], stderr=subprocess.PIPE, text=True)
     told = []
@@ -138,7 +141,7 @@ def test_voters_of_the_log_can_be_formatted_and_described(make_node, cluster):
         [["1", "leader"], ["2", "follower"]], [["1", "follower"], ["2", "leader"]])
 
 
-def test_a_broker_of_another_cluster_says_so_and_ends(make_node):
+def test_broker_with_the_wrong_cluster_id_logs_the_cause_and_exits(make_node):
     port = free_port()
     own = make_node(port)
     own.start()
@@ -151,7 +154,7 @@ def test_a_broker_of_another_cluster_says_so_and_ends(make_node):
     assert f"a controller of another cluster responds at 127.0.0.1:{port}" in foreign.log.read_text()
 
 
-def test_a_controller_that_is_no_voter_joins_by_itself(make_node, cluster):
+def test_observer_controller_auto_joins_the_voters(make_node, cluster):
     ports = [free_port() for _ in range(2)]
     servers = ",".join(f"127.0.0.1:{port}" for port in ports)
     nodes = [

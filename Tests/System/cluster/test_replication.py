@@ -1,4 +1,4 @@
-"""Three real processes and partitions with three replicas: acknowledged records outlive the death of leaders."""
+"""Replication across three broker processes (replication factor 3): acknowledged records survive leader failures."""
 import logging
 import time
 
@@ -13,8 +13,8 @@ from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F40
 from replication_fixtures import addresses, consume, described, in_sync, make, passes, produce, three  # noqa: F401
 
 
-class Collected(logging.Logger):
-    """Keeps what a client logs."""
+class CapturingLogger(logging.Logger):
+    """Captures a client's log messages."""
 
     def __init__(self, lines):
         super().__init__("collected")
@@ -24,15 +24,15 @@ class Collected(logging.Logger):
         self.lines.append(record.getMessage())
 
 
-def end(nodes, topic, partition=0):
-    """Where the log of a partition ends."""
+def end_offset(nodes, topic, partition=0):
+    """Returns the end offset of a partition."""
     consumer = Consumer({"bootstrap.servers": addresses(nodes), "group.id": "none"})
     found = consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=20)[1]
     consumer.close()
     return found
 
 
-def test_followers_copy_and_take_over(three):
+def test_followers_replicate_and_take_over_leadership(three):
     make(three, "copied", 3, min_insync_replicas="2")
     in_sync(three, "copied", 3)
     acknowledged = produce(three, "copied", range(3000))
@@ -42,7 +42,8 @@ def test_followers_copy_and_take_over(three):
         others = [node for node in three if node is not victim]
         start = 3000 * (round_number + 1)
         acknowledged += produce(others, "copied", range(start, start + 3000))
-        # Whoever answers may be a moment behind, and the records need not have gone to the partitions of the dead one.
+        # The responding broker may have stale metadata, and the records may not have gone to the killed broker's
+        # partitions.
         until(lambda: victim.number not in {p.leader for p in described(others, "copied").values()}, 60)
         victim.start()
         until(lambda: len(live(victim.address)) == 3)
@@ -51,7 +52,7 @@ def test_followers_copy_and_take_over(three):
     assert sorted(values) == sorted(acknowledged) == list(range(12000))
 
 
-def test_too_few_in_sync_refuse(three):
+def test_produce_fails_below_min_insync_replicas(three):
     make(three, "strict", 1, min_insync_replicas="3")
     in_sync(three, "strict", 3)
     produce(three, "strict", range(10))
@@ -73,7 +74,7 @@ def test_too_few_in_sync_refuse(three):
     assert consume(three, "strict", 20)[:10] == list(range(10))
 
 
-def test_a_leader_cuts_what_nobody_copied(three):
+def test_former_leader_truncates_unreplicated_records(three):
     make(three, "cut", 1, min_insync_replicas="2")
     in_sync(three, "cut", 3)
     produce(three, "cut", range(100))
@@ -82,7 +83,7 @@ def test_a_leader_cuts_what_nobody_copied(three):
     others = [node for node in three if node is not leader]
     for node in others:
         pause(node.process)
-    # What one node alone has written is promised to nobody.
+    # Records written only to the leader have no durability guarantee.
     producer = Producer({"bootstrap.servers": leader.address, "acks": 1, "message.timeout.ms": 2500})
     for value in range(1000, 1050):
         producer.produce("cut", value=str(value), partition=0)
@@ -95,8 +96,9 @@ def test_a_leader_cuts_what_nobody_copied(three):
     leader.start()
     until(lambda: len(live(leader.address)) == 3)
     in_sync(three, "cut", 3)
-    # A fetch that waited when the others stood still was answered with the first of them; that they read when they woke.
-    copied = end(three, "cut") - 200
+    # A fetch that was pending when the followers were paused returned the first of those records, and the followers
+    # read that response when they resumed.
+    copied = end_offset(three, "cut") - 200
     assert copied < 50
     due = [*range(100), *range(1000, 1000 + copied), *range(100, 200)]
     for node in others:
@@ -110,7 +112,7 @@ def test_a_leader_cuts_what_nobody_copied(three):
     assert consume(three, "cut", len(due)) == due
 
 
-def test_a_follower_begins_anew_where_the_leader_does(three):
+def test_lagging_follower_restarts_from_the_leader_log_start_offset(three):
     make(three, "anew", 1, min_insync_replicas="2")
     in_sync(three, "anew", 3)
     number = described(three, "anew")[0].leader
@@ -125,7 +127,7 @@ def test_a_follower_begins_anew_where_the_leader_does(three):
     victim.start()
     until(lambda: len(live(victim.address)) == 3)
     in_sync(three, "anew", 3)
-    # The others die one after the other, so that the one that had to begin anew leads in between.
+    # Kill the other nodes one at a time, so that the follower whose log was reset becomes leader at some point.
     for node in others:
         node.kill()
         until(lambda: described([victim], "anew")[0].leader not in (node.number, -1), 60)
@@ -136,7 +138,7 @@ def test_a_follower_begins_anew_where_the_leader_does(three):
     assert consume(three, "anew", 50) == list(range(250, 300))
 
 
-def test_a_node_that_stops_hands_over(three):
+def test_controlled_shutdown_transfers_leadership(three):
     make(three, "handed", 3, min_insync_replicas="2")
     in_sync(three, "handed", 3)
     produce(three, "handed", range(300))
@@ -152,12 +154,12 @@ def test_a_node_that_stops_hands_over(three):
     in_sync(three, "handed", 3)
     admin = AdminClient({"bootstrap.servers": addresses(three)})
     admin.elect_leaders(ElectionType.PREFERRED, None).result(timeout=20)
-    # Whoever answers may be a moment behind.
+    # The responding broker may have slightly stale metadata.
     until(lambda: {p.leader for p in described(three, "handed").values()} == {1, 2, 3})
     assert sorted(consume(three, "handed", 600, 3)) == list(range(600))
 
 
-def test_a_partition_moves_and_a_former_replica_is_gone(three):
+def test_reassignment_moves_a_partition_and_deletes_the_old_replica(three):
     make(three, "moved", 1, 1)
     produce(three, "moved", range(500))
     former = described(three, "moved")[0].leader
@@ -193,7 +195,7 @@ def test_a_consumer_reads_from_the_replica_in_its_rack(three):
     consumer = Consumer({
         "bootstrap.servers": addresses(three), "group.id": "none", "auto.offset.reset": "error",
         "enable.auto.commit": False, "client.rack": f"rack-{near}", "debug": "fetch",
-        "logger": Collected(log)})
+        "logger": CapturingLogger(log)})
     consumer.assign([TopicPartition("near", 0, 0)])
     values, deadline = [], time.monotonic() + 40
     while len(values) < 700 and time.monotonic() < deadline:
@@ -210,7 +212,7 @@ def test_a_consumer_reads_from_the_replica_in_its_rack(three):
         line for line in log if "preferred" in line.lower()][:5]
 
 
-def test_too_few_in_sync_are_named_before_and_after_the_append(make_node):
+def test_not_enough_replicas_is_reported_before_and_after_append(make_node):
     port = free_port()
     voters = f"1@127.0.0.1:{port}"
     nodes = [make_node(port, controller_quorum_voters=voters)] + [make_node(controller_quorum_voters=voters) for _ in range(2)]
@@ -225,11 +227,11 @@ def test_too_few_in_sync_are_named_before_and_after_the_append(make_node):
     producer = kafka.KafkaProducer(
         bootstrap_servers=nodes[0].address, acks="all", retries=0, enable_idempotence=False, request_timeout_ms=60_000,
         delivery_timeout_ms=70_000)
-    # It knows the leader and is connected when the others stall.
+    # Make sure the producer has found and connected to the leader before the followers are paused.
     producer.send("few", b"100", partition=0).get(timeout=70)
     for node in nodes[1:]:
         pause(node.process)
-    # It is written where all are in sync, and then they are not.
+    # The record is appended while the ISR is full, and then the ISR shrinks.
     with pytest.raises(kafka.errors.NotEnoughReplicasAfterAppendError):
         producer.send("few", b"101", partition=0).get(timeout=70)
     in_sync(nodes[:1], "few", 1)
@@ -238,14 +240,14 @@ def test_too_few_in_sync_are_named_before_and_after_the_append(make_node):
     assert consume(nodes[:1], "few", 101) == list(range(101))
     for node in nodes[1:]:
         go_on(node.process)
-    # Those that stood still may tell of what was before.
+    # Query only the leader: the nodes that were paused may report stale metadata.
     in_sync(nodes[:1], "few", 3)
     producer.send("few", b"103", partition=0).get(timeout=70)
     producer.close()
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_group_goes_on_when_its_coordinator_is_killed(three, protocol):
+def test_group_continues_after_its_coordinator_is_killed(three, protocol):
     make(three, "shared", 1, min_insync_replicas="2")
     in_sync(three, "shared", 3)
     produce(three, "shared", range(100))
@@ -261,9 +263,9 @@ def test_a_group_goes_on_when_its_coordinator_is_killed(three, protocol):
             last = consumer.poll(60)
             assert last is not None and (last.error() is None or passes(last.error()))
             last = None if last.error() else last
-        until(lambda: commits(last), 60)
+        until(lambda: try_commit(last), 60)
 
-    def commits(message):
+    def try_commit(message):
         try:
             return consumer.commit(message=message, asynchronous=False)
         except KafkaException as failure:
@@ -271,7 +273,7 @@ def test_a_group_goes_on_when_its_coordinator_is_killed(three, protocol):
             return None
 
     read(50)
-    # All replicas of the group's log have what was committed.
+    # Wait until all replicas of the offsets topic have the commit.
     until(lambda: all(len(p.isrs) == 3 for p in described(three, "__consumer_offsets").values()), 60)
     admin = AdminClient({"bootstrap.servers": addresses(three)})
     number = admin.describe_consumer_groups(["g"])["g"].result(timeout=30).coordinator.id
@@ -291,15 +293,15 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
     produce(three, "kept", range(10))
     consumer = Consumer({"bootstrap.servers": addresses(three), "group.id": "g", "enable.auto.commit": False})
 
-    def commits():
+    def try_commit():
         try:
             return consumer.commit(offsets=[TopicPartition("kept", 0, 5)], asynchronous=False)
         except KafkaException as failure:
             assert passes(failure.args[0]), failure
             return None
 
-    until(commits, 60)
-    # Where the offsets of a group of this name are.
+    until(try_commit, 60)
+    # The partition of the offsets topic that this group ID hashes to.
     offsets = KafkaPartition("__consumer_offsets", ord("g") % 50)
     former = described(three, offsets.topic)[offsets.partition].leader
     admin = KafkaAdminClient(bootstrap_servers=[node.address for node in three])
@@ -308,7 +310,7 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
     mover = AdminClient({"bootstrap.servers": addresses(three)})
     mover.elect_leaders(ElectionType.PREFERRED, [TopicPartition(*offsets)]).result(timeout=20)
     until(lambda: all(described([node], offsets.topic)[offsets.partition].leader != former for node in three))
-    # It goes by what is committed, and asks who has told it before.
+    # The consumer starts from its committed offset, which it first requests from the old coordinator.
     consumer.assign([TopicPartition("kept", 0)])
     message = consumer.poll(20)
     while message is not None and message.error():
@@ -318,7 +320,7 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three):
     consumer.close()
 
 
-def test_the_first_group_of_a_new_cluster_waits_for_its_brokers(make_node):
+def test_offsets_topic_of_a_new_cluster_waits_for_all_brokers(make_node):
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
     nodes = [make_node(port, controller_quorum_voters=voters) for port in controllers]
@@ -327,16 +329,16 @@ def test_the_first_group_of_a_new_cluster_waits_for_its_brokers(make_node):
     for node in nodes[:2]:
         node.start()
     until(lambda: len(live(nodes[0].address)) == 2)
-    # It asks for its coordinator meanwhile, which there is none of.
+    # Meanwhile, the consumer keeps looking for a coordinator, which does not exist yet.
     for _ in range(10):
         consumer.poll(0.2)
     assert "__consumer_offsets" not in topics(nodes[0])
     nodes[2].start()
 
-    def is_made():
+    def offsets_topic_exists():
         consumer.poll(0.2)
         return "__consumer_offsets" in topics(nodes[0])
 
-    until(is_made, 60)
+    until(offsets_topic_exists, 60)
     assert all(len(p.replicas) == 3 for p in described(nodes, "__consumer_offsets").values())
     consumer.close()

@@ -1,4 +1,4 @@
-"""Settings as people save, type and change them, and starts that must not begin anything new."""
+"""Settings from files, the command line and dynamic updates, and failed startups that must not create any state."""
 import json
 import os
 import signal
@@ -25,14 +25,14 @@ SAVED = "# Größe\r\nnum.partitions=3\r\nbroker.rack=ä\r\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_file_is_read_as_editors_save_it(tmp_path, encoding):
+def test_config_file_may_use_crlf_a_bom_or_utf16(tmp_path, encoding):
     file = tmp_path / "server.properties"
     file.write_bytes(SAVED.encode(encoding))
     values = changed(martlet("config", "check", file, "--changed", "-o", "json"))
     assert values["num.partitions"] == "3" and values["broker.rack"] == "ä"
 
 
-def test_a_value_in_another_encoding_is_named_with_its_line(tmp_path):
+def test_unsupported_encoding_is_reported_with_the_line_number(tmp_path):
     file = tmp_path / "server.properties"
     file.write_bytes(SAVED.encode("latin-1"))
     done = martlet("config", "check", file)
@@ -46,7 +46,7 @@ def test_a_pipe_is_read_like_a_file(tmp_path):
     assert changed(done)["num.partitions"] == "7"
 
 
-def test_all_that_is_wrong_is_told_in_one_run_and_in_json(tmp_path):
+def test_all_config_errors_are_reported_at_once_and_as_json(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("num.partition=3\nlog.segment.bytes=1GB\nzookeeper.connect=localhost:2181\nlog.dirs=~/data\n")
     done = martlet("config", "check", file, "-o", "json")
@@ -54,12 +54,12 @@ def test_all_that_is_wrong_is_told_in_one_run_and_in_json(tmp_path):
     assert "write log.segment.bytes=1073741824" in done.stderr and f"{file}:4: log.dirs" in done.stderr
     errors = json.loads(done.stdout)["errors"]
     assert [error["place"] for error in errors] == [f"{file}:{line}" for line in (1, 2, 3, 4)]
-    # Nothing is begun with it.
+    # Starting a broker with this file creates nothing on disk.
     assert martlet("broker", file, folder=tmp_path).returncode == 1
     assert [each.name for each in tmp_path.iterdir()] == ["server.properties"]
 
 
-def test_unknown_keys_are_told_of_together_and_refused_on_demand(tmp_path):
+def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("offsets.topic.min.isr=1\nown.plug.in=secret\n")
     done = martlet("config", "check", file, "--changed", "-o", "json")
@@ -71,7 +71,7 @@ def test_unknown_keys_are_told_of_together_and_refused_on_demand(tmp_path):
     assert strict.returncode == 1 and f"{file}:1: offsets.topic.min.isr: is an unknown key" in strict.stderr, strict
 
 
-def test_an_environment_of_kubernetes_and_of_the_images_is_taken(tmp_path):
+def test_kubernetes_and_container_image_environment_variables_are_accepted(tmp_path):
     environment = {
         "KAFKA_PORT": "tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST": "10.0.0.1", "KAFKA_PORT_9092_TCP_ADDR": "10.0.0.1",
         "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw", "KAFKA_NODE_ID": "1", "KAFKA_NUM_PARTITIONS": "3"}
@@ -81,7 +81,7 @@ def test_an_environment_of_kubernetes_and_of_the_images_is_taken(tmp_path):
     assert "KAFKA_PORT" not in done.stderr and "KAFKA_SERVICE" not in done.stderr
 
 
-def test_a_taken_port_is_told_before_anything_is_formatted(tmp_path):
+def test_port_in_use_is_reported_before_storage_is_formatted(tmp_path):
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -92,7 +92,7 @@ def test_a_taken_port_is_told_before_anything_is_formatted(tmp_path):
     assert not (data / "meta.properties").exists() and not (data / "__cluster_metadata-0").exists()
 
 
-def test_settings_of_plug_ins_are_kept_and_misspelled_keys_refused(make_broker):
+def test_plugin_settings_are_stored_and_misspelled_settings_are_rejected(make_broker):
     admin = AdminClient({"bootstrap.servers": make_broker().address})
 
     def alter(name, value):
@@ -109,7 +109,7 @@ def test_settings_of_plug_ins_are_kept_and_misspelled_keys_refused(make_broker):
     described = admin.describe_configs([ConfigResource(ConfigResource.Type.BROKER, "1")])
     entries = next(iter(described.values())).result(10)
     assert entries["sasl.kerberos.min.time.before.relogin"].value == "58000"
-    # It could be a password.
+    # An unknown setting is treated as sensitive because it could be a password.
     assert entries["my.own.setting"].value is None and entries["my.own.setting"].is_sensitive
     assert "unclean.leader.election.interval.ms" not in entries
 
@@ -120,7 +120,7 @@ def start_cluster(folder, ports):
         stderr=subprocess.STDOUT, text=True)
 
 
-def test_a_cluster_beside_another_program_says_which_port_is_taken(tmp_path):
+def test_cluster_try_reports_which_port_is_in_use(tmp_path):
     ports = [free_port() for _ in range(3)]
     with socket.socket() as other:
         other.bind(("127.0.0.1", ports[1]))
@@ -131,7 +131,7 @@ def test_a_cluster_beside_another_program_says_which_port_is_taken(tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_an_ordinary_stop_of_a_cluster_logs_no_error(tmp_path):
+def test_graceful_cluster_shutdown_logs_no_errors(tmp_path):
     ports = [free_port() for _ in range(3)]
     cluster = start_cluster(tmp_path, ports)
     logs = [tmp_path / "data-cluster" / str(number) / "broker.log" for number in (1, 2, 3)]

@@ -1,4 +1,4 @@
-"""What a broker does with log directories and listeners that are two and one, and what it says when a signal ends it."""
+"""Broker startup with aliased log directories or listeners that share a port, and logging of fatal signals."""
 import os
 import pathlib
 import signal
@@ -9,7 +9,7 @@ import pytest
 from harness import BINARY, Broker, free_port, until
 
 
-def test_one_folder_by_two_paths_is_named(tmp_path):
+def test_two_paths_to_the_same_log_directory_are_rejected(tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "data")
     said = subprocess.run(
@@ -20,7 +20,7 @@ def test_one_folder_by_two_paths_is_named(tmp_path):
 
 
 @pytest.mark.parametrize("first, second", [("[::]", "0.0.0.0"), ("0.0.0.0", "[::]"), ("[::]", "127.0.0.1")])
-def test_listeners_of_both_families_share_a_port(tmp_path, first, second):
+def test_ipv4_and_ipv6_listeners_share_a_port(tmp_path, first, second):
     broker = Broker(tmp_path / "data")
     broker.settings = [
         f"listeners=ONE://{first}:{broker.port},TWO://{second}:{broker.port}",
@@ -38,8 +38,8 @@ def test_listeners_of_both_families_share_a_port(tmp_path, first, second):
 
 @pytest.mark.parametrize("number", [
     signal.SIGILL, signal.SIGTRAP, signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE])
-def test_a_signal_that_ends_the_broker_stands_in_the_log(broker, number):
-    # The last line of the start: other threads go on for a moment after the signal.
+def test_fatal_signal_is_logged(broker, number):
+    # Wait for the last startup log line, because other threads keep running briefly after the signal.
     until(lambda: "Transitioning from RECOVERY to RUNNING" in broker.log.read_text())
     broker.process.send_signal(number)
     assert broker.process.wait(timeout=30) == -number
@@ -48,21 +48,21 @@ def test_a_signal_that_ends_the_broker_stands_in_the_log(broker, number):
     assert f"signal={number.name} sender=" in last and " version=" in last
 
 
-def loops(process):
+def event_loop_count(process):
     names = [task.joinpath("comm").read_text() for task in pathlib.Path(f"/proc/{process.pid}/task").iterdir()]
     return sum(name.startswith("loop-") for name in names)
 
 
-def test_a_broker_has_a_loop_for_each_processor_that_it_may_use_but_one(make_broker):
-    """As in a container with `--cpuset-cpus`."""
+def test_event_loop_count_defaults_to_available_cpus_minus_one(make_broker):
+    """The count respects CPU affinity, as set in a container by `--cpuset-cpus`."""
     usable = os.sched_getaffinity(0)
     default = "martlet.threads=0"
-    # Fewer if the time of the processors is limited, too.
-    assert 1 <= loops(make_broker(default).process) <= max(1, len(usable) - 1)
-    assert loops(make_broker("martlet.threads=3").process) == 3
-    # Of this thread and of what it starts.
+    # There are fewer loops if a CPU quota also applies.
+    assert 1 <= event_loop_count(make_broker(default).process) <= max(1, len(usable) - 1)
+    assert event_loop_count(make_broker("martlet.threads=3").process) == 3
+    # The affinity applies to this thread and the processes it starts.
     os.sched_setaffinity(0, {min(usable)})
     try:
-        assert loops(make_broker(default).process) == 1
+        assert event_loop_count(make_broker(default).process) == 1
     finally:
         os.sched_setaffinity(0, usable)

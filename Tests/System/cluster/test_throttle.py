@@ -1,4 +1,4 @@
-"""Throttled copies (KIP-73), and deletions that wait for all replicas (KIP-107), in a cluster of three."""
+"""Replication throttling (KIP-73), and DeleteRecords waiting for all replicas (KIP-107), on three nodes."""
 import json
 import time
 
@@ -38,7 +38,7 @@ def alter(nodes, kind, name, values):
 
 
 @pytest.mark.parametrize("side", ["leader", "follower"])
-def test_a_throttled_copy_takes_its_time_on_either_side(three, side):
+def test_leader_and_follower_throttles_slow_down_replication(three, side):
     make(three, "slow", 1, 1)
     fill(three, "slow", 6000, 1000)
     number = described(three, "slow")[0].leader
@@ -48,12 +48,12 @@ def test_a_throttled_copy_takes_its_time_on_either_side(three, side):
     alter(three, ResourceType.BROKER, str(throttled), {f"{side}.replication.throttled.rate": "1000000"})
     begun = time.monotonic()
     martlet(three, "cluster", "reassign", "--assign", f"slow:0={number},{other}", "--execute", "--wait", "60s")
-    # 6 MB at 1 MB a second; what goes out before the first look at the rate is at most one answer of 1 MB for each sample.
+    # 6 MB at 1 MB/s. At most one 1 MB response per sample is sent before the rate is first checked.
     assert time.monotonic() - begun > 2
     until(lambda: len(described(three, "slow")[0].isrs) == 2)
 
 
-def test_reassign_throttles_and_takes_the_throttle_away(three):
+def test_reassign_sets_and_clears_the_throttle(three):
     make(three, "held", 1, 1)
     fill(three, "held", 6000, 1000)
     number = described(three, "held")[0].leader
@@ -67,7 +67,7 @@ def test_reassign_throttles_and_takes_the_throttle_away(three):
     begun = time.monotonic()
     until(lambda: not json.loads(martlet(three, "cluster", "reassign", "-o", "json")), 60)
     assert time.monotonic() - begun > 1
-    # The limit of a broker stays while it holds back another topic.
+    # A broker's rate limit is kept while it still throttles another topic.
     make(three, "other", 1, 1)
     alter(three, ResourceType.TOPIC, "other", {LISTS[0]: f"0:{number}"})
     martlet(three, "cluster", "reassign", "--clear-throttle", "held")
@@ -81,7 +81,7 @@ def test_reassign_throttles_and_takes_the_throttle_away(three):
     until(lambda: not any(settings(three, ResourceType.TOPIC, "held")[key] for key in LISTS))
 
 
-def test_a_throttle_is_no_list_of_nonsense(three):
+def test_malformed_throttled_replica_list_is_rejected(three):
     make(three, "named", 1, 3)
     with pytest.raises(KafkaException, match="list of replicas"):
         alter(three, ResourceType.TOPIC, "named", {LISTS[0]: "0-1"})
@@ -89,18 +89,18 @@ def test_a_throttle_is_no_list_of_nonsense(three):
 
 
 def delete(nodes, topic, offset, timeout):
-    """The low watermark then."""
+    """Deletes the records before `offset` and returns the new low watermark."""
     admin = AdminClient({"bootstrap.servers": addresses(nodes)})
     (done,) = admin.delete_records([TopicPartition(topic, 0, offset)], operation_timeout=timeout, request_timeout=30).values()
     return done.result(timeout=40).low_watermark
 
 
-def test_a_deletion_is_answered_when_all_live_replicas_have_it(three):
+def test_delete_records_waits_for_all_live_replicas(three):
     make(three, "cut", 1, 3)
     in_sync(three, "cut", 3)
     produce(three, "cut", range(1000))
     assert delete(three, "cut", 600, 20) == 600
-    # A follower that stands still is live until its session ends; it cannot have deleted anything.
+    # A paused follower is considered live until its session expires, but it cannot delete anything.
     leader = described(three, "cut")[0].leader
     victim = next(node for node in three if node.number != leader and not node.leads())
     pause(victim.process)

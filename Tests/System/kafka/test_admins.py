@@ -1,5 +1,8 @@
-"""Every operation on a cluster that the admin clients of confluent-kafka and kafka-python have, and what it changed. What they have
-for groups is in test_group_operations.py and test_groups.py; credentials, quotas and transactions are not served."""
+"""Every cluster operation in the confluent-kafka and kafka-python admin clients, and its effect.
+
+Group operations are in test_group_operations.py and test_groups.py. Credentials, quotas and transactions are not
+covered here.
+"""
 import json
 
 import pytest
@@ -54,13 +57,13 @@ def settings(admin, kind, name):
 
 
 def eventually(read, wanted, seconds=30):
-    """Whoever answers may be a moment behind."""
+    """Polls until `read` returns `wanted`, because the responding broker may have slightly stale metadata."""
     until(lambda: read() == wanted, seconds)
 
 
 # confluent-kafka
 
-def test_confluent_makes_describes_grows_and_deletes_topics(three, confluent):
+def test_confluent_creates_describes_expands_and_deletes_topics(three, confluent):
     one(confluent.create_topics([NewTopic("made", 2, 3, config={"retention.ms": "100000"})]))
     until(lambda: "made" in confluent.list_topics(timeout=20).topics)
     with pytest.raises(KafkaException, match="TOPIC_ALREADY_EXISTS"):
@@ -126,7 +129,7 @@ def test_confluent_elects_leaders_and_lists_and_deletes_records(three, confluent
         assert len(lines) == count
 
 
-def test_confluent_is_told_that_there_are_no_rules(three, confluent):
+def test_confluent_create_acls_fails_without_an_authorizer(three, confluent):
     rule = AclBinding(
         ResourceType.TOPIC, "t", ResourcePatternType.LITERAL, "User:a", "*", AclOperation.READ, AclPermissionType.ALLOW)
     with pytest.raises(KafkaException, match="SECURITY_DISABLED"):
@@ -135,7 +138,7 @@ def test_confluent_is_told_that_there_are_no_rules(three, confluent):
 
 # kafka-python
 
-def test_python_makes_describes_grows_and_deletes_topics(three, python):
+def test_kafka_python_creates_describes_expands_and_deletes_topics(three, python):
     python.create_topics([KafkaTopic("made", 2, 3)])
     python.wait_for_topics(["made"])
     until(lambda: "made" in python.list_topics())
@@ -152,7 +155,7 @@ def test_python_makes_describes_grows_and_deletes_topics(three, python):
     until(lambda: "made" not in python.list_topics())
 
 
-def test_python_describes_the_cluster_its_quorum_and_its_folders(three, python):
+def test_kafka_python_describes_the_cluster_quorum_and_log_directories(three, python):
     found = python.describe_cluster()
     assert found["cluster_id"] == three[0].settings["cluster.id"]
     assert sorted(broker.get("broker_id", broker.get("node_id")) for broker in found["brokers"]) == [1, 2, 3]
@@ -164,7 +167,7 @@ def test_python_describes_the_cluster_its_quorum_and_its_folders(three, python):
     assert len(python.describe_log_dirs()) == 3
 
 
-def test_python_changes_settings(three, python):
+def test_kafka_python_alters_configs(three, python):
     make(three, "set", 1, 3)
     resource = KafkaResource(ConfigResourceType.TOPIC, "set", {"retention.ms": "100000"})
 
@@ -179,7 +182,7 @@ def test_python_changes_settings(three, python):
     until(lambda: not value())
 
 
-def test_python_moves_elects_deletes_and_lists(three, python):
+def test_kafka_python_reassigns_elects_leaders_deletes_records_and_lists_offsets(three, python):
     make(three, "moved", 2, 2)
     first, second = KafkaPartition("moved", 0), KafkaPartition("moved", 1)
     python.alter_partition_reassignments({first: [1, 2, 3], second: [3, 1]})
@@ -196,7 +199,7 @@ def test_python_moves_elects_deletes_and_lists(three, python):
         eventually(lambda: len(python.describe_producers([second], broker)[second].active_producers), 1)
 
 
-def test_python_changes_features(three, python):
+def test_kafka_python_updates_features(three, python):
     def level(name):
         return python.describe_features()[name].get("finalized", (0, 0))[1]
 
@@ -208,6 +211,6 @@ def test_python_changes_features(three, python):
     python.update_features({"eligible.leader.replicas.version": 1})
     eventually(lambda: level("eligible.leader.replicas.version"), 1)
     python.update_features({"eligible.leader.replicas.version": ("SAFE_DOWNGRADE", 0)}, validate_only=True)
-    # A node that knows this topic has all earlier changes.
+    # A node that knows about this topic has applied all earlier metadata changes.
     make(three, "later")
     assert level("eligible.leader.replicas.version") == 1

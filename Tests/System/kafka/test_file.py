@@ -1,4 +1,4 @@
-"""A real text file goes through the broker with our own program and comes back byte for byte."""
+"""A real text file is produced and consumed with the `martlet` CLI, and must round-trip byte for byte."""
 import pathlib
 import subprocess
 
@@ -7,8 +7,8 @@ from harness import BINARY, FULL, ROOT
 SIZE = (100 << 20) if FULL else (20 << 20)
 
 
-def text_of_this_machine(target: pathlib.Path):
-    """Real text: the sources of the project and what Python brings with it, again and again until there is enough."""
+def write_sample_text(target: pathlib.Path):
+    """Writes the project's sources and Python's standard library to `target`, repeating until it has SIZE bytes."""
     roots = [ROOT / "Sources", ROOT / "Docs", pathlib.Path(subprocess.__file__).parent]
     files = sorted(f for root in roots for f in root.rglob("*") if f.suffix in {".swift", ".md", ".py", ".txt"})
     with target.open("wb") as out:
@@ -24,9 +24,9 @@ def martlet(broker, *arguments, **options):
     return subprocess.run([str(BINARY), *arguments, "-b", broker.address], check=True, timeout=300, **options)
 
 
-def test_a_file_comes_back_byte_for_byte(broker, tmp_path):
+def test_text_file_round_trips_byte_for_byte(broker, tmp_path):
     source = tmp_path / "text"
-    text_of_this_machine(source)
+    write_sample_text(source)
     martlet(broker, "topic", "create", "text", "--partitions", "1", stdout=subprocess.DEVNULL)
     with source.open("rb") as lines:
         martlet(broker, "produce", "text", "-z", "lz4", stdin=lines, stdout=subprocess.DEVNULL)

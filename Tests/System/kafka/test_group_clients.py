@@ -1,8 +1,10 @@
-"""Groups of real clients whose members come, leave, are killed and stand still: every record is delivered, no partition has two
-readers at a time, and what was committed survives the kill of the broker.
+"""Consumer groups of real clients whose members join, leave, are killed and are paused.
 
-All groups live through the same story at the same time, each with a topic of its own on one broker. Each member is a process
-(group_member.py, or kcat)."""
+Every record is delivered, no partition has two owners at once, and committed offsets survive killing the broker.
+
+All groups run the same scenario concurrently on one broker, each with its own topic. Each member is a separate process
+(group_member.py or kcat).
+"""
 import collections
 import concurrent.futures
 import os
@@ -22,13 +24,14 @@ PARTITIONS = 4
 RECORDS = 200
 VICTIMS = "BCDBCD" if FULL else "B"
 SESSION_MS = 6000
-PATIENCE = 240
+TIMEOUT = 240
 SETTINGS = ["group.initial.rebalance.delay.ms=0", "group.consumer.min.heartbeat.interval.ms=100",
             "group.consumer.heartbeat.interval.ms=200", f"group.consumer.min.session.timeout.ms={SESSION_MS}",
             f"group.consumer.session.timeout.ms={SESSION_MS}", "group.consumer.assignment.interval.ms=0"]
 MEMBER = SUPPORT / "group_member.py"
 
-# A group is of one kind of client, or of several that agree on a strategy. With +static, members have instance ids.
+# A group uses one client library, or several with a common assignment strategy. With +static, members have instance
+# IDs.
 GROUPS = [
     "confluent range", "confluent roundrobin", "confluent cooperative-sticky", "confluent range+static", "confluent consumer",
     "confluent consumer+static", "kafka-python range+static", "kafka-python roundrobin", "kafka-python sticky",
@@ -39,7 +42,7 @@ GROUPS = [
 
 
 class Group:
-    """The members of one group, what they have, and what they have read."""
+    """The members of one group, their assignments, and the records they have consumed."""
 
     def __init__(self, broker, text):
         clients, strategy = text.split()
@@ -51,10 +54,11 @@ class Group:
         self.processes, self.owned, self.gone = {}, collections.defaultdict(set), set()
         self.values, self.conflicts, self.log = set(), [], []
         self.written = 0
-        # The cooperative assignor of kafka-python believes a member that comes back and claims what another has by now.
+        # kafka-python's cooperative assignor trusts a returning member that claims partitions since assigned to another
+        # member.
         self.believes_claims = "kafka-python" in self.libraries and self.strategy == "cooperative-sticky"
         self.has_claims = False
-        # One pipe for all, so that what one gives up is told before another takes it.
+        # All members share one pipe, so a revocation is reported before the partition's next assignment.
         reading, self.pipe = os.pipe()
         self.follow(reading)
 
@@ -67,15 +71,15 @@ class Group:
                 self.log.append(line)
                 if name is None:
                     member, word, *rest = line.split()
-                    self.take(member, word, rest, True)
+                    self.record_event(member, word, rest, True)
                 elif line.startswith("read "):
-                    self.take(name, "read", line.split()[1:], False)
+                    self.record_event(name, "read", line.split()[1:], False)
                 elif found := re.search(r"rebalanced.*? (assign|revo)", line):
                     word = "assigned" if found[1] == "assign" else "revoked"
-                    self.take(name, word, [",".join(re.findall(r"\[(\d+)\]", line)) or "-"], False)
+                    self.record_event(name, word, [",".join(re.findall(r"\[(\d+)\]", line)) or "-"], False)
                 self.news.notify_all()
 
-    def take(self, member, word, rest, is_ordered):
+    def record_event(self, member, word, rest, is_ordered):
         if word == "read":
             self.values.add(int(rest[1]))
         elif word in ("assigned", "revoked"):
@@ -88,7 +92,7 @@ class Group:
                     self.conflicts.append(f"{member} takes {theirs & partitions} that {other} has")
             self.owned[member] |= partitions
 
-    # What befalls the group.
+    # Membership changes and faults
 
     def library(self, name):
         return self.libraries[(ord(name) - ord("A")) % len(self.libraries)]
@@ -97,12 +101,12 @@ class Group:
         library = self.library(name)
         instance = [f"instance-{name}"] if self.static else []
         if library == "kcat":
-            # It writes through stdio: only its own lines are in order.
+            # kcat writes through stdio, so its lines are ordered only relative to each other.
             command = ["kcat", "-b", self.broker.address, "-G", self.name, "-u", "-f", "read %p %s\\n",
                        "-X", "auto.offset.reset=earliest", "-X", f"session.timeout.ms={SESSION_MS}",
                        "-X", "heartbeat.interval.ms=200", "-X", "auto.commit.interval.ms=100",
                        "-X", f"partition.assignment.strategy={self.strategy}", self.name]
-            # Records and what it says of the group come from two threads, and would be mixed within a line.
+            # Records and rebalance messages come from two threads and would interleave within a line on a shared pipe.
             pipes = [os.pipe(), os.pipe()]
             for reading, _ in pipes:
                 self.follow(reading, name)
@@ -118,27 +122,27 @@ class Group:
 
     def leave(self, name):
         self.processes[name].send_signal(signal.SIGTERM)
-        self.processes[name].wait(PATIENCE)
+        self.processes[name].wait(TIMEOUT)
         self.forget(name)
 
     def kill(self, name):
         self.processes[name].kill()
-        self.processes[name].wait(PATIENCE)
+        self.processes[name].wait(TIMEOUT)
         self.forget(name)
 
     def stall(self, name):
         pause(self.processes[name])
         self.forget(name)
 
-    def go_on(self, name):
+    def resume(self, name):
         with self.news:
             self.gone.discard(name)
             self.has_claims = self.believes_claims
         go_on(self.processes[name])
 
-    def revive(self, name):
-        """kcat ends with any error of its consumer, and one that stood still may meet one: it is started again then."""
-        deadline = time.monotonic() + PATIENCE
+    def restart_if_exited(self, name):
+        """Restarts kcat if it has exited. It exits on any consumer error, which may occur after a pause."""
+        deadline = time.monotonic() + TIMEOUT
         with self.news:
             while not self.owned.get(name) and self.processes[name].poll() is None and time.monotonic() < deadline:
                 self.news.wait(0.2)
@@ -158,7 +162,7 @@ class Group:
                 process.wait()
         os.close(self.pipe)
 
-    # What must come of it.
+    # Expected results
 
     def write(self):
         errors = []
@@ -166,7 +170,7 @@ class Group:
         for value in range(self.written, self.written + RECORDS):
             producer.produce(self.name, str(value).encode(), partition=value % PARTITIONS,
                              on_delivery=lambda error, _: errors.append(error) if error else None)
-        assert producer.flush(PATIENCE) == 0 and not errors, errors[:3]
+        assert producer.flush(TIMEOUT) == 0 and not errors, errors[:3]
         self.written += RECORDS
 
     def expect(self, names):
@@ -174,14 +178,14 @@ class Group:
         self.settle(names)
 
     def settle(self, names):
-        """Everything is shared by these members, and everything that is written is read."""
-        def is_so():
+        """Waits until these members own all partitions between them and every produced record has been consumed."""
+        def is_settled():
             shares = [self.owned[name] for name in names]
             return (all(shares) and sum(map(len, shares)) == PARTITIONS and set().union(*shares) == set(range(PARTITIONS))
                     and len(self.values) == self.written)
 
         with self.news:
-            done = self.news.wait_for(is_so, PATIENCE)
+            done = self.news.wait_for(is_settled, TIMEOUT)
             ended = [name for name in names if self.processes[name].poll() is not None]
             assert done, (f"{names}: {len(self.values)} of {self.written} read; {dict(self.owned)}; ended: {ended}\n"
                           + self.events())
@@ -193,11 +197,11 @@ class Group:
     def committed(self):
         reader = confluent_kafka.Consumer({"bootstrap.servers": self.broker.address, "group.id": self.name})
         wanted = [confluent_kafka.TopicPartition(self.name, number) for number in range(PARTITIONS)]
-        found = [entry.offset for entry in reader.committed(wanted, timeout=PATIENCE)]
+        found = [entry.offset for entry in reader.committed(wanted, timeout=TIMEOUT)]
         reader.close()
         return found
 
-    def live(self):
+    def run_membership_changes(self):
         self.start("A")
         self.start("B")
         self.expect("AB")
@@ -214,47 +218,48 @@ class Group:
             self.expect("BCD")
             self.stall(victim)
             self.expect(others)
-            self.go_on(victim)
+            self.resume(victim)
             if self.library(victim) == "kcat":
-                self.revive(victim)
+                self.restart_if_exited(victim)
             self.expect("BCD")
 
-    def outlive_the_broker(self):
+    def check_after_broker_restart(self):
         for name in "BCD":
             if self.library(name) == "kcat":
-                # It ends when it has lost all brokers.
+                # kcat exits when all brokers are down.
                 self.kill(name)
                 self.start(name)
         self.expect("BCD")
         for index, name in enumerate("BCD"):
             if self.library(name) == "kcat":
-                # If it ends during a rebalance, its librdkafka 2.0.2 sends the last commit after LeaveGroup, when it is no member.
+                # If kcat exits during a rebalance, librdkafka 2.0.2 sends its final commit after LeaveGroup, when it is
+                # no longer a member.
                 self.settle("BCD"[index:])
             self.leave(name)
         assert self.committed() == [self.written // PARTITIONS] * PARTITIONS
 
 
 @pytest.mark.release
-def test_members_come_go_die_and_stand_still(make_broker):
+def test_groups_survive_members_joining_leaving_crashing_and_pausing(make_broker):
     broker = make_broker(*SETTINGS)
     groups = [Group(broker, text) for text in GROUPS]
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
     for made in admin.create_topics([confluent_kafka.admin.NewTopic(group.name, PARTITIONS) for group in groups]).values():
-        made.result(PATIENCE)
+        made.result(TIMEOUT)
     failures = {}
 
-    def each(act):
-        """All groups at once; one that fails is left out of what follows."""
+    def for_each_group(act):
+        """Runs `act` on all groups concurrently. A group that fails is skipped in later steps."""
         with concurrent.futures.ThreadPoolExecutor(len(groups)) as pool:
             for group, done in [(group, pool.submit(act, group)) for group in groups if group.text not in failures]:
                 if error := done.exception():
                     failures[group.text] = error
 
     try:
-        each(Group.live)
+        for_each_group(Group.run_membership_changes)
         broker.kill()
         broker.start()
-        each(Group.outlive_the_broker)
+        for_each_group(Group.check_after_broker_restart)
         before = {group.text: group.committed() for group in groups}
         broker.kill()
         broker.start()

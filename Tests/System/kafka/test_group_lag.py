@@ -1,4 +1,4 @@
-"""The lag of a group is one number, whoever is asked, and it counts what the group has never committed."""
+"""The CLI, metrics and console report the same group lag, including partitions without a committed offset."""
 import json
 import re
 
@@ -16,7 +16,7 @@ def cluster(make_broker):
 
 @pytest.fixture
 def stuck(cluster):
-    """A member that has its records, and never commits one."""
+    """A group member that has fetched records but never commits."""
     fill(cluster, "jobs", 3, 122)
     consumer = Consumer({"bootstrap.servers": cluster.address, "group.id": "stuck", "auto.offset.reset": "earliest",
                          "enable.auto.commit": False})
@@ -35,20 +35,20 @@ def page(cluster, path):
     return ask(admin_port(cluster), f"/console/{path}")[2].decode()
 
 
-def shown(cluster, path, group):
-    """The lag in the row of the group."""
+def console_lag(cluster, path, group):
+    """Returns the lag shown in the group's row on a console page."""
     row = re.search(rf">{group}</a>.*?</tr>", page(cluster, path), re.S)
     return row and [int(number.replace(",", "")) for number in re.findall(r"<div>([\d,]+)\b", row[0])][:1]
 
 
-def test_a_group_that_hangs_at_its_first_record_is_behind_everywhere(cluster, stuck):
+def test_group_stuck_at_its_first_record_shows_lag_in_every_view(cluster, stuck):
     found = lag(cluster, "stuck")
     assert found["lag"] == 122 and [row["committed"] for row in found["partitions"]] == [None] * 3
     known = until(lambda: (found := metrics(cluster, "stuck")).get("martlet_group_standstill_seconds", 0) > 0 and found, 60)
     assert known["martlet_group_lag_records"] == known["martlet_group_unbegun_records"] == 122
     assert known["martlet_group_lag_seconds"] > 0
     for path in ("", "groups", "topic-groups?name=jobs"):
-        assert shown(cluster, path, "stuck") == [122], path
+        assert console_lag(cluster, path, "stuck") == [122], path
     for path in ("", "groups"):
         assert '122 <span class="off">nothing was committed</span>' in page(cluster, path), path
     told = page(cluster, "group?name=stuck")
@@ -56,15 +56,15 @@ def test_a_group_that_hangs_at_its_first_record_is_behind_everywhere(cluster, st
     told = martlet(cluster, "group", "describe", "stuck").stderr
     assert "122 records wait" in told and "it has committed nothing in 3 partitions, so all 122 records there count" in told
 
-    def named():
+    def reports_stuck_member():
         told = martlet(cluster, "group", "explain", "stuck").stderr
         return "has committed nothing for" in told and "offset 0" in told and "group reset stuck" in told
 
-    until(named, 60, "the member that hangs is named")
+    until(reports_stuck_member, 60, "the member that hangs is named")
 
 
-def test_members_that_fail_at_the_first_record_leave_the_lag_behind(cluster):
-    """They come and go, and commit nothing."""
+def test_lag_remains_after_members_fail_at_the_first_record(cluster):
+    """The members join and leave without committing."""
     fill(cluster, "jobs", 1, 10)
     for _ in range(3):
         consumer = Consumer({"bootstrap.servers": cluster.address, "group.id": "broken", "auto.offset.reset": "earliest",
@@ -73,12 +73,12 @@ def test_members_that_fail_at_the_first_record_leave_the_lag_behind(cluster):
         until(lambda: consumer.poll(0.5), 60)
         consumer.close()
     assert lag(cluster, "broken")["lag"] == metrics(cluster, "broken")["martlet_group_lag_records"] == 10
-    assert shown(cluster, "groups", "broken") == [10]
+    assert console_lag(cluster, "groups", "broken") == [10]
     assert "Members fail again and again." in page(cluster, "group?name=broken")
     assert "members have gone" in martlet(cluster, "group", "explain", "broken").stderr
 
 
-def test_a_topic_whose_offsets_are_deleted_is_no_lag_any_more(cluster):
+def test_topic_with_deleted_offsets_no_longer_contributes_to_lag(cluster):
     for topic in ("jobs", "mail"):
         fill(cluster, topic, 1, 10)
     martlet(cluster, "consume", "jobs", "mail", "-g", "former", "--from-beginning", "-e")
@@ -93,26 +93,26 @@ def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
     assert f'121 <span class="off">{unbegun} where nothing was committed</span>' in page(cluster, "groups")
     assert f"nothing in 2 partitions, so all {unbegun} records there count" in martlet(cluster, "group", "describe", "stuck").stderr
     stuck.close()
-    # Without members the topics count in which something was committed.
+    # For an empty group, lag covers the topics that have at least one committed offset.
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
 
 
-def test_a_move_of_offsets_says_how_many_records_are_left_out(cluster, stuck):
+def test_offset_reset_reports_how_many_records_are_skipped(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     stuck.close()
     assert "121 unread records will be left out" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-latest").stderr
     told = page(cluster, "group-offsets?name=stuck&preview=1&topic=jobs&to=end")
     assert "121 unread records" in told and "will be left out" in told
     assert "1 record will be read again" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-earliest").stderr
-    # Without a topic only what was committed moves, and the command says so.
+    # Without a topic argument, only partitions with a committed offset are reset, and the command reports that.
     told = martlet(cluster, "group", "reset", "stuck", "--to-latest", "--execute").stderr
     assert "2 partitions without a committed offset stay as they are" in told
     assert 0 < lag(cluster, "stuck")["lag"] < 121
 
 
-def test_a_group_that_only_stores_offsets_reads_no_other_partition(cluster):
+def test_lag_of_an_offsets_only_group_ignores_other_partitions(cluster):
     fill(cluster, "jobs", 3, 122)
     martlet(cluster, "group", "reset", "books", "jobs:0", "--to-latest", "--execute")
     assert [row["partition"] for row in lag(cluster, "books")["partitions"]] == [0]
     assert metrics(cluster, "books")["martlet_group_lag_records"] == 0
-    assert shown(cluster, "groups", "books") == [0] and "nothing was committed" not in page(cluster, "groups")
+    assert console_lag(cluster, "groups", "books") == [0] and "nothing was committed" not in page(cluster, "groups")

@@ -1,5 +1,7 @@
-"""Consumer groups with real clients: names of static members, changes of the protocol, tools, commits and the broker's end.
-Members that come, go and die are in test_group_clients.py."""
+"""Consumer groups with real clients: static members, protocol migration, admin tools, commits and broker crashes.
+
+Members that join, leave and crash are covered in test_group_clients.py.
+"""
 import errno
 import subprocess
 import threading
@@ -20,7 +22,7 @@ def groups_broker(make_broker):
 
 
 def committed(broker, group):
-    """Offset by partition."""
+    """Returns the group's committed offsets by partition."""
     reader = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": group})
     wanted = [confluent_kafka.TopicPartition("t", p) for p in range(PARTITIONS)]
     found = {entry.partition: entry.offset for entry in reader.committed(wanted, timeout=20)}
@@ -28,7 +30,7 @@ def committed(broker, group):
     return found
 
 
-def test_a_group_moves_to_the_new_protocol_and_back(groups_broker):
+def test_group_migrates_to_the_consumer_protocol_and_back(groups_broker):
     shared = Shared()
     produce(groups_broker, 0, 120)
     old = Member(groups_broker, shared, "cooperative-sticky")
@@ -48,7 +50,7 @@ def test_a_group_moves_to_the_new_protocol_and_back(groups_broker):
     assert sum(committed(groups_broker, "g").values()) == 360
 
 
-def test_a_static_member_comes_back_without_a_rebalance(groups_broker):
+def test_static_member_rejoins_without_a_rebalance(groups_broker):
     shared = Shared()
     produce(groups_broker, 0, 60)
     staying = Member(groups_broker, shared, instance="one", session_ms=30000)
@@ -74,7 +76,7 @@ def test_a_static_member_comes_back_without_a_rebalance(groups_broker):
     staying.end()
 
 
-def test_the_second_of_two_instances_with_one_name_wins(groups_broker):
+def test_duplicate_instance_id_fences_the_older_member(groups_broker):
     shared = Shared()
     first = Member(groups_broker, shared, instance="same", session_ms=30000)
     first.start()
@@ -90,7 +92,7 @@ def test_the_second_of_two_instances_with_one_name_wins(groups_broker):
     second.end()
 
 
-def test_commits_survive_the_kill_of_the_broker(groups_broker):
+def test_committed_offsets_survive_a_broker_crash(groups_broker):
     produce(groups_broker, 0, 300)
     reader = confluent_kafka.Consumer({
         "bootstrap.servers": groups_broker.address, "group.id": "g", "auto.offset.reset": "earliest",
@@ -105,7 +107,7 @@ def test_commits_survive_the_kill_of_the_broker(groups_broker):
     assert sum(acknowledged.values()) == 300
     groups_broker.kill()
     groups_broker.start()
-    # The member goes on, too: it is known to the group that was read back.
+    # The member also keeps consuming, because it is part of the group state loaded from the log.
     produce(groups_broker, 300, 60)
     while seen < 360:
         message = reader.poll(PATIENCE)
@@ -116,7 +118,7 @@ def test_commits_survive_the_kill_of_the_broker(groups_broker):
     reader.close()
 
 
-def test_kcat_balances(groups_broker):
+def test_kcat_consumes_as_a_group_member(groups_broker):
     produce(groups_broker, 0, 120)
     common = ["kcat", "-b", groups_broker.address, "-G", "g", "-X", "auto.offset.reset=earliest", "-X",
               "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=200"]
@@ -129,7 +131,7 @@ def test_kcat_balances(groups_broker):
     assert sorted(int(line) for line in done.stdout.split()) == list(range(120, 180))
 
 
-def test_tools_see_groups_and_change_their_offsets(groups_broker):
+def test_admin_client_describes_groups_and_alters_their_offsets(groups_broker):
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": groups_broker.address})
     produce(groups_broker, 0, 60)
     shared = Shared()
@@ -151,7 +153,7 @@ def test_tools_see_groups_and_change_their_offsets(groups_broker):
     assert set(committed(groups_broker, "g").values()) == {confluent_kafka.OFFSET_INVALID}
 
 
-def test_a_disk_that_takes_nothing_refuses_commits_and_loses_none(make_broker_on, tmp_path):
+def test_full_disk_rejects_offset_commits_and_loses_none(make_broker_on, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path / "data")
     disk.only("__consumer_offsets")
     broker = make_broker_on(tmp_path / "data", *SETTINGS, environment=disk.environment)
@@ -165,7 +167,7 @@ def test_a_disk_that_takes_nothing_refuses_commits_and_loses_none(make_broker_on
 
     commit(1)
     disk.write_error = errno.ENOSPC
-    # Every attempt fails, and has the coordinator read its log again.
+    # Each attempt fails and makes the coordinator reload its log.
     for _ in range(3):
         with pytest.raises(confluent_kafka.KafkaException):
             commit(2)

@@ -1,4 +1,4 @@
-"""An idempotent producer loses and doubles nothing, whatever becomes of answers and brokers."""
+"""An idempotent producer neither loses nor duplicates records when responses are dropped and brokers are killed."""
 import confluent_kafka
 import confluent_kafka.admin
 from harness import FULL
@@ -8,7 +8,7 @@ from lossy_proxy import LossyProxy
 COUNT = 200_000 if FULL else 20_000
 
 
-def test_answers_lost_and_brokers_killed(make_broker):
+def test_no_loss_or_duplicates_with_dropped_responses_and_broker_crashes(make_broker):
     proxy = LossyProxy(0, seed=7, loss=0.05)
     broker = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}")
     proxy.target = broker.port
@@ -42,7 +42,7 @@ def test_answers_lost_and_brokers_killed(make_broker):
     for partition, values in records.items():
         assert values == list(range(partition, COUNT, 3))
     for value, (partition, offset) in placed.items():
-        # librdkafka does not learn the offset of a record whose first answer was lost.
+        # librdkafka does not learn the offset of a record whose first response was lost.
         assert offset < 0 or records[partition][offset] == value
     assert len(placed) == COUNT
     proxy.close()

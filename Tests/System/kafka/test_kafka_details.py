@@ -1,4 +1,4 @@
-"""Details of settings and errors that tools and older clients rely on, as Kafka has them."""
+"""Details of Kafka's settings and error codes that tools and older clients rely on."""
 import errno
 import socket
 import struct
@@ -11,7 +11,7 @@ from disk_faults import FaultyDisk
 from harness import BINARY, until
 
 
-def test_what_each_broker_has_for_itself_is_not_set_for_all(make_broker):
+def test_per_broker_setting_cannot_be_set_cluster_wide(make_broker):
     broker = make_broker()
 
     def change(setting):
@@ -24,7 +24,7 @@ def test_what_each_broker_has_for_itself_is_not_set_for_all(make_broker):
         assert change(f"{key}=100").returncode == 0
 
 
-def test_what_a_list_has_already_keeps_its_place(make_broker):
+def test_appending_an_existing_list_value_keeps_the_order(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1, config={"cleanup.policy": "delete,compact"})])["t"].result(20)
@@ -34,7 +34,7 @@ def test_what_a_list_has_already_keeps_its_place(make_broker):
     assert admin.describe_configs([topic])[topic].result(20)["cleanup.policy"].value == "delete,compact"
 
 
-def test_old_segments_are_looked_for_soon_after_a_start(make_broker):
+def test_retention_check_runs_soon_after_startup(make_broker):
     broker = make_broker("log.retention.check.interval.ms=3600000", "log.initial.task.delay.ms=1")
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1, config={"retention.ms": "1000"})])["t"].result(20)
@@ -49,7 +49,7 @@ def test_old_segments_are_looked_for_soon_after_a_start(make_broker):
 
 
 def fetch_error(broker, version):
-    """The error of partition 0 of `t` in a raw Fetch."""
+    """Sends a raw Fetch request and returns the error code for partition 0 of topic `t`."""
     topic = struct.pack(">h", 1) + b"t"
     body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0)
     body += struct.pack(">ii", 0, -1) if version >= 7 else b""
@@ -64,7 +64,7 @@ def fetch_error(broker, version):
     return struct.unpack_from(">h", answer, start + 4 + 3 + 4 + 4)[0]
 
 
-def test_an_old_fetch_is_sent_to_look_for_the_leader_where_the_disk_has_no_replica(make_broker_on, tmp_path):
+def test_old_fetch_versions_get_not_leader_instead_of_a_storage_error(make_broker_on, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path / "data")
     broker = make_broker_on(tmp_path / "data", environment=disk.environment)
     disk.only("t-0")

@@ -1,5 +1,7 @@
-"""Groups whose members change from the classic protocol to the consumer protocol and back, one by one, while records come: every
-record is delivered, no partition has two owners, and the group is of the kind that its members make it."""
+"""Rolling migration of a group from the classic protocol to the consumer protocol and back, under load.
+
+Every record is delivered, no partition has two owners, and the group type follows its members' protocols.
+"""
 import json
 import subprocess
 import threading
@@ -21,15 +23,15 @@ def mixed_broker(make_broker):
     return broker
 
 
-def kind(broker):
-    """The type of the group, as ListGroups says."""
+def group_type(broker):
+    """Returns the group type reported by ListGroups."""
     done = subprocess.run([BINARY, "group", "list", "-o", "json", "-b", broker.address], capture_output=True, check=True,
                           timeout=30)
     return {row["group"]: row["type"] for row in json.loads(done.stdout)}.get("g")
 
 
 class KafkaPythonMember(threading.Thread):
-    """A kafka-python consumer, which speaks the classic protocol only, with the same book-keeping."""
+    """A kafka-python consumer (classic protocol only) with the same bookkeeping as `Member`."""
 
     def __init__(self, broker, shared):
         super().__init__(daemon=True)
@@ -51,11 +53,12 @@ class KafkaPythonMember(threading.Thread):
             consumer = KafkaConsumer(
                 bootstrap_servers=self.broker.address, group_id="g", auto_offset_reset="earliest",
                 session_timeout_ms=6000, heartbeat_interval_ms=200, enable_auto_commit=True, auto_commit_interval_ms=200)
-            # It divides what it knows, and may miss what it learns while it does.
+            # Load metadata first. The client assigns only partitions it knows, and may miss an update that arrives
+            # during assignment.
             assert consumer.partitions_for_topic("t")
             consumer.subscribe(["t"], listener=Listener())
             while not self.ending.is_set():
-                # One that ends while the answer to a SyncGroup comes in leaves this client without an assignment for ever.
+                # If a poll times out as the SyncGroup response arrives, this client never gets an assignment.
                 for records in consumer.poll(3000).values():
                     for record in records:
                         self.shared.deliver(record.value)
@@ -71,7 +74,7 @@ class KafkaPythonMember(threading.Thread):
 
 
 class Migration:
-    """Members of both kinds, and records that come all the while."""
+    """A group with members of both protocols, with records produced at every step."""
 
     def __init__(self, broker):
         self.broker, self.shared = broker, Shared()
@@ -82,7 +85,7 @@ class Migration:
         self.produced += 60
 
     def settled(self):
-        """All partitions are owned, each by a member that is there, and every member has some."""
+        """Whether every partition is owned by a current member and every member owns at least one."""
         owners = self.shared.owners
         return len(owners) == PARTITIONS and set(owners.values()) == set(self.members)
 
@@ -95,12 +98,12 @@ class Migration:
         failures = [member.failure for member in self.members if member.failure]
         assert done and not failures, (failures, len(self.shared.values), self.produced, len(self.shared.owners))
 
-    def come(self, member):
+    def add_member(self, member):
         member.start()
         self.members.append(member)
         self.until_settled()
 
-    def go(self, member):
+    def remove_member(self, member):
         self.members.remove(member)
         member.end()
         if self.members:
@@ -108,64 +111,67 @@ class Migration:
 
 
 @pytest.mark.parametrize("strategy", ["range", "roundrobin"])
-def test_a_group_goes_to_the_new_protocol_and_back(mixed_broker, strategy):
+def test_rolling_migration_to_the_consumer_protocol_and_back(mixed_broker, strategy):
     broker = mixed_broker
     group = Migration(broker)
     old = [Member(broker, group.shared, strategy), Member(broker, group.shared, strategy)]
     for member in old:
-        group.come(member)
-    assert kind(broker) == "classic"
+        group.add_member(member)
+    assert group_type(broker) == "classic"
     new = []
     for member in old:
         new.append(Member(broker, group.shared, NEW_PROTOCOL))
-        group.come(new[-1])
-        assert kind(broker) == "consumer"
-        group.go(member)
-        assert kind(broker) == "consumer"
+        group.add_member(new[-1])
+        assert group_type(broker) == "consumer"
+        group.remove_member(member)
+        assert group_type(broker) == "consumer"
     last = [Member(broker, group.shared, strategy), Member(broker, group.shared, strategy)]
     for member, former in zip(last, new):
-        group.come(member)
-        assert kind(broker) == "consumer"
-        group.go(former)
-    assert kind(broker) == "classic"
+        group.add_member(member)
+        assert group_type(broker) == "consumer"
+        group.remove_member(former)
+    assert group_type(broker) == "classic"
     for member in last:
-        group.go(member)
+        group.remove_member(member)
     events = json.loads(subprocess.run(
         [BINARY, "group", "explain", "g", "-o", "json", "-b", broker.address], capture_output=True, check=True).stdout)
     assert [event["reason"] for event in events["events"] if event["event"] == "migrated"] == [
         "from the classic protocol to the consumer protocol", "from the consumer protocol to the classic one"]
 
 
-def test_a_member_of_another_library_stays_while_the_others_change(mixed_broker):
+def test_kafka_python_member_stays_while_other_members_migrate(mixed_broker):
     broker = mixed_broker
     group = Migration(broker)
     stays = KafkaPythonMember(broker, group.shared)
-    group.come(stays)
+    group.add_member(stays)
     old = Member(broker, group.shared, "range")
-    group.come(old)
-    assert kind(broker) == "classic"
+    group.add_member(old)
+    assert group_type(broker) == "classic"
     new = Member(broker, group.shared, NEW_PROTOCOL)
-    group.come(new)
-    assert kind(broker) == "consumer"
-    group.go(old)
-    assert kind(broker) == "consumer"
-    group.go(new)
-    assert kind(broker) == "classic"
-    group.go(stays)
+    group.add_member(new)
+    assert group_type(broker) == "consumer"
+    group.remove_member(old)
+    assert group_type(broker) == "consumer"
+    group.remove_member(new)
+    assert group_type(broker) == "classic"
+    group.remove_member(stays)
 
 
-def test_an_assignor_with_data_of_its_own_bars_the_new_protocol(mixed_broker):
-    """librdkafka's cooperative-sticky writes such data into assignments: Kafka refuses the upgrade of those groups, too."""
+def test_assignor_with_user_data_blocks_the_protocol_upgrade(mixed_broker):
+    """librdkafka's cooperative-sticky assignor puts user data in assignments.
+
+    Kafka also refuses to upgrade such groups.
+    """
     broker = mixed_broker
     group = Migration(broker)
-    # The first assignment of a member that is alone has no such data yet.
+    # Use two members, because a lone member's first assignment has no user data yet.
     old = [Member(broker, group.shared, "cooperative-sticky"), Member(broker, group.shared, "cooperative-sticky")]
     for member in old:
-        group.come(member)
+        group.add_member(member)
     refused = Member(broker, group.shared, NEW_PROTOCOL)
     refused.start()
     refused.join(PATIENCE)
     assert not refused.is_alive() and "group id does not exist" in str(refused.failure)
-    assert kind(broker) == "classic"
+    assert group_type(broker) == "classic"
     for member in old:
-        group.go(member)
+        group.remove_member(member)

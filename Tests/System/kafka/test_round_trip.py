@@ -1,4 +1,4 @@
-"""Each client reads back what it produced, across a restart and across kill -9, in every compression."""
+"""Each client consumes the records it produced, across a restart and kill -9, with every compression codec."""
 import pytest
 from clients import CLIENTS, CODECS, expect
 from harness import FULL
@@ -8,7 +8,7 @@ COUNT = 1_000_000 if FULL else 6_000
 
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda c: c.name)
-def test_reads_back_what_it_wrote(broker, client, codec):
+def test_client_consumes_the_records_it_produced(broker, client, codec):
     topic = f"records-{codec}"
     third = COUNT // 3
     counts = [third, third, COUNT - 2 * third]

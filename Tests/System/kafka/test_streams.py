@@ -1,4 +1,7 @@
-"""Streams groups in the real program: internal topics, rights, what people see, a folder of Kafka, and counts through kills."""
+"""Streams groups against a real broker.
+
+Covers internal topics, ACLs, operator output, a Kafka log directory, and word counts across crashes.
+"""
 import collections
 import json
 import random
@@ -17,7 +20,7 @@ from harness import BINARY, FULL, SUPPORT, until
 from streams_member import StreamsMember, subtopology, word_count
 
 QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
-# Members stay for an hour, however slow a test is.
+# One-hour sessions keep members from expiring in a slow test.
 LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
 ALL_TASKS = {(name, partition) for name in "01" for partition in range(3)}
 
@@ -29,7 +32,7 @@ def martlet(address, *words, code=0):
     return done
 
 
-def beat_until(members, condition):
+def heartbeat_until(members, condition):
     def step():
         for member in members:
             assert member.beat() in (None, 0), member.message
@@ -41,11 +44,11 @@ def page(broker, path):
     return ask(admin_port(broker), path)[2].decode()
 
 
-def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
+def test_cli_console_and_metrics_show_the_not_ready_reason_and_then_tasks(make_broker):
     broker = make_broker(SETTING, *QUICK, *LONG_SESSIONS)
     martlet(broker.address, "group", "set", "counts", "streams.num.standby.replicas=1")
     one, other = (StreamsMember(broker.address, "counts", word_count("counts")) for _ in range(2))
-    beat_until([one], lambda: one.statuses)
+    heartbeat_until([one], lambda: one.statuses)
     reason = "Source topics words are missing."
     assert one.statuses == {1: reason}
     listed = martlet(broker.address, "group", "list", "--no-headers").stdout
@@ -56,7 +59,7 @@ def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
     until(lambda: 'martlet_streams_not_ready_seconds{group="counts",reason="missing source topics"}' in page(broker, "/metrics"))
 
     martlet(broker.address, "topic", "create", "words", "--partitions", "3")
-    beat_until([one, other], lambda: len(one.active) == len(other.active) == 3 and len(one.standby | other.standby) == 3)
+    heartbeat_until([one, other], lambda: len(one.active) == len(other.active) == 3 and len(one.standby | other.standby) == 3)
     assert one.active | other.active == ALL_TASKS
     assert "compact" in martlet(broker.address, "topic", "settings", "counts-changelog", "cleanup.policy").stdout
     names = {member.id: [f"{name}_{partition}" for name, partition in sorted(member.active)] for member in (one, other)}
@@ -71,38 +74,38 @@ def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
     assert len(lag["partitions"]) == 6 and {row["member"] for row in lag["partitions"]} == set(names)
 
     martlet(broker.address, "group", "pause", "counts")
-    beat_until([one, other], lambda: not one.active and not other.active)
+    heartbeat_until([one, other], lambda: not one.active and not other.active)
     martlet(broker.address, "group", "resume", "counts")
-    beat_until([one, other], lambda: one.active | other.active == ALL_TASKS)
+    heartbeat_until([one, other], lambda: one.active | other.active == ALL_TASKS)
     martlet(broker.address, "group", "delete", "counts", "-y", code=1)
     assert [member.beat(-1) for member in (one, other)] == [0, 0]
     martlet(broker.address, "group", "delete", "counts", "-y")
     assert "counts" not in martlet(broker.address, "group", "list").stdout
 
 
-def test_members_hear_why_topics_do_not_fit_or_cannot_be_created(make_broker):
+def test_heartbeat_status_reports_partition_mismatch_and_topic_creation_failure(make_broker):
     broker = make_broker(*QUICK, *LONG_SESSIONS)
     martlet(broker.address, "topic", "create", "words", "--partitions", "3")
     martlet(broker.address, "topic", "create", "names", "--partitions", "2")
     joining = StreamsMember(broker.address, "join", [subtopology("0", sources=["words", "names"])])
-    beat_until([joining], lambda: joining.statuses)
+    heartbeat_until([joining], lambda: joining.statuses)
     assert joining.statuses == {2: "Following topics do not have the same number of partitions: [{names=2, words=3}]"}
     wide = StreamsMember(broker.address, "wide", word_count("wide", replicas=3))
-    beat_until([wide], lambda: "Creation failed: wide-changelog (" in wide.statuses.get(3, ""))
+    heartbeat_until([wide], lambda: "Creation failed: wide-changelog (" in wide.statuses.get(3, ""))
     assert "Creation failed" in martlet(broker.address, "group", "explain", "wide").stderr
-    # Without its plug-in Kafka keeps no description of a topology.
+    # Kafka stores no topology description unless a plugin is configured.
     description = wide.ask(wide.coordinator, 93, 0, b"\5wide\2a\0\0\0\0\1\1\0")
     assert description.numbers(">ih")[1] == 35
     assert description.text() == "The broker has no streams group topology description plugin configured."
 
 
-def test_a_broker_without_the_protocol_says_so(make_broker):
+def test_heartbeat_reports_that_the_streams_protocol_is_disabled(make_broker):
     broker = make_broker("group.coordinator.rebalance.protocols=classic,consumer")
     member = StreamsMember(broker.address, "counts", word_count("counts"))
     assert until(member.beat) == 35 and "group.coordinator.rebalance.protocols" in member.message
 
 
-def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(guarded):  # noqa: F811
+def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(guarded):  # noqa: F811
     def allow(*words):
         guarded.admin("acl", "add", "--allow", "alice", *words)
 
@@ -116,19 +119,19 @@ def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(g
     assert member.statuses[3].endswith("; Unauthorized to CREATE on topics counts-changelog, counts-repartition.")
     assert "counts-changelog" not in guarded.admin("topic", "list")
     allow("--topic", "counts-*", "--operation", "create")
-    beat_until([member], lambda: member.active == ALL_TASKS)
+    heartbeat_until([member], lambda: member.active == ALL_TASKS)
     guarded.admin("acl", "add", "--allow", "bob", "--group", "counts", "--operation", "describe")
 
-    def refusal():
+    def authorization_error():
         return run_as(guarded.address, "bob", "group", "members", "counts", code=4)
-    until(lambda: "bob may not describe a topic that the group uses" in refusal())
-    assert "words" not in refusal()
+    until(lambda: "bob may not describe a topic that the group uses" in authorization_error())
+    assert "words" not in authorization_error()
 
 
-def test_groups_in_a_folder_of_kafka_are_as_kafka_describes_them(make_broker_on, tmp_path):
+def test_streams_groups_loaded_from_a_kafka_log_directory_match_kafka(make_broker_on, tmp_path):
     broker = make_broker_on(recorded.unpack("data-streams", tmp_path), "node.id=1", "log.retention.ms=-1", *LONG_SESSIONS)
     expected = json.loads((recorded.FOLDER / "expected-admin-streams.json").read_text())["streamsGroups"]
-    # A member of this group has half a minute to revoke its tasks.
+    # Check the group "half" first: one of its members has only 30 seconds to revoke its tasks.
     expected.sort(key=lambda group: group["groupId"] != "half")
 
     def names(assignment):
@@ -142,10 +145,10 @@ def test_groups_in_a_folder_of_kafka_are_as_kafka_describes_them(make_broker_on,
                 == {one["memberId"]: (names(one["assignment"]), names(one["targetAssignment"])) for one in group["members"]})
 
 
-# Counts through kills
+# Word counts across crashes
 
 class Instance:
-    """A process of `streams_counter.py`, with the tasks that it has last printed."""
+    """A `streams_counter.py` process and the tasks it last reported."""
 
     def __init__(self, cluster, log):
         program = SUPPORT / "streams_counter.py"
@@ -180,11 +183,11 @@ def cluster(tmp_path):
 
 
 @pytest.mark.release
-def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster, tmp_path):
+def test_each_word_is_counted_once_despite_member_and_leader_crashes(cluster, tmp_path):
     settings = {"bootstrap.servers": cluster.servers, "log_level": 0, "reconnect.backoff.max.ms": 200}
     producer = Producer(settings | {"enable.idempotence": True})
     reader = Consumer(settings | {"group.id": "reader", "enable.auto.commit": False, "isolation.level": "read_committed"})
-    sent, counted, chance, instances = collections.Counter(), collections.Counter(), random.Random(1), cluster.instances
+    sent, counted, rng, instances = collections.Counter(), collections.Counter(), random.Random(1), cluster.instances
     log = open(tmp_path / "instances.log", "ab")
 
     def read():
@@ -194,21 +197,21 @@ def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster,
                 counted[message.key()] += 1
         assert all(instance.process.poll() is None for instance in instances), (tmp_path / "instances.log").read_text()
 
-    def with_words_until(condition, what):
+    def produce_until(condition, what):
         def step():
-            for word in chance.choices([f"word-{number}".encode() for number in range(30)], k=5):
-                producer.produce("words", word, partition=chance.randrange(3))
+            for word in rng.choices([f"word-{number}".encode() for number in range(30)], k=5):
+                producer.produce("words", word, partition=rng.randrange(3))
                 sent[word] += 1
             read()
             return condition()
         until(step, 240, what)
 
     def settle():
-        """Waits until the living instances share the tasks, and have counted all that was sent until now."""
-        with_words_until(lambda: all(len(instance.tasks["active"]) == 3 for instance in instances)
+        """Waits until the running instances share the tasks and have counted every word sent so far."""
+        produce_until(lambda: all(len(instance.tasks["active"]) == 3 for instance in instances)
                          and sum(len(instance.tasks["standby"]) for instance in instances) == 3, "the tasks are not shared")
         goal = sent.copy()
-        with_words_until(lambda: counted >= goal, "the words are not counted")
+        produce_until(lambda: counted >= goal, "the words are not counted")
 
     def leader(topic):
         def find():
@@ -221,7 +224,7 @@ def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster,
     reader.assign([TopicPartition("counts-changelog", partition, 0) for partition in range(3)])
     settle()
     for topic in ["__consumer_offsets", "counts-changelog", "counts-repartition"] * 3 if FULL else ["__consumer_offsets"]:
-        # A member dies, and the leader that would notice it. A third instance comes meanwhile.
+        # Kill a member together with the leader that would detect its failure, and start a third instance meanwhile.
         node = leader(topic)
         instances.pop(0).kill()
         node.kill()

@@ -1,4 +1,7 @@
-"""Transactions of real clients: what is committed is read, what is aborted is not, and a twin or a late producer is fenced."""
+"""Transactions with real clients.
+
+Committed records are visible, aborted records are not, and zombie or timed-out producers are fenced.
+"""
 import json
 import os
 import random
@@ -36,7 +39,7 @@ def create(broker, *topics, partitions=3):
 
 
 def read(broker, topic, isolation="read_committed", count=None):
-    """The values of a topic, up to the last stable offset or to the end, as a consumer of this isolation gets them."""
+    """Returns a topic's values up to the last stable offset or the log end, depending on the isolation level."""
     consumer = confluent_kafka.Consumer({
         "bootstrap.servers": broker.address, "group.id": f"reader-{random.random()}", "auto.offset.reset": "earliest",
         "isolation.level": isolation, "enable.partition.eof": True, "enable.auto.commit": False})
@@ -59,7 +62,7 @@ def read(broker, topic, isolation="read_committed", count=None):
 
 
 def wait_for_markers(broker, name, state="CompleteCommit"):
-    """A producer hears of the end of its transaction before the partitions do."""
+    """Waits for the transaction markers, which reach the partitions after the producer gets its response."""
     until(lambda: state in martlet(broker, "transaction", "describe", name), what=f"{name} is not in {state}")
 
 
@@ -73,7 +76,7 @@ def producer(broker, name, **settings):
 
 @pytest.fixture(params=CLIENTS, ids=lambda client: client.__name__.lower())
 def transactional(request):
-    """Makes producers of one client, and closes them."""
+    """A factory for transactional producers of one client library. Closes them after the test."""
     made = []
 
     def make(*arguments, **settings):
@@ -84,11 +87,11 @@ def transactional(request):
     for client in made:
         try:
             client.close()
-        except Exception:  # noqa: BLE001 a fenced producer may say so again
+        except Exception:  # noqa: BLE001 a fenced producer may raise again on close
             pass
 
 
-def test_what_is_committed_is_read_and_what_is_aborted_is_not(make_broker, transactional):
+def test_read_committed_returns_committed_records_and_skips_aborted_records(make_broker, transactional):
     broker = make_broker()
     create(broker, "out")
     client = transactional(broker.address, "c")
@@ -102,7 +105,7 @@ def test_what_is_committed_is_read_and_what_is_aborted_is_not(make_broker, trans
     assert len(read(broker, "out", "read_uncommitted")) == 30
 
 
-def test_a_twin_fences_the_older_producer(make_broker, transactional):
+def test_same_transactional_id_fences_the_older_producer(make_broker, transactional):
     broker = make_broker()
     create(broker, "out")
     old = transactional(broker.address, "twin")
@@ -118,8 +121,8 @@ def test_a_twin_fences_the_older_producer(make_broker, transactional):
     assert read(broker, "out") == ["new"]
 
 
-def test_a_late_transaction_is_aborted(make_broker, transactional):
-    """Readers go on when the producer of an open transaction is gone."""
+def test_timed_out_transaction_is_aborted(make_broker, transactional):
+    """Consumers make progress after a producer abandons an open transaction."""
     broker = make_broker()
     create(broker, "out", partitions=1)
     late = transactional(broker.address, "late", timeout_ms=2000)
@@ -133,7 +136,7 @@ def test_a_late_transaction_is_aborted(make_broker, transactional):
         late.commit()
 
 
-def test_offsets_count_with_the_transaction(make_broker, transactional):
+def test_offsets_are_committed_with_the_transaction(make_broker, transactional):
     broker = make_broker()
     create(broker, "in", "out", partitions=1)
     consumer = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": "copy", "enable.auto.commit": False})
@@ -152,7 +155,7 @@ def test_offsets_count_with_the_transaction(make_broker, transactional):
     assert read(broker, "out") == ["5"]
 
 
-def test_transactions_survive_the_kill_of_the_broker(make_broker_on, tmp_path):
+def test_open_transaction_survives_a_broker_crash(make_broker_on, tmp_path):
     broker = make_broker_on(tmp_path / "data")
     create(broker, "out")
     client = producer(broker, "kept")
@@ -167,13 +170,13 @@ def test_transactions_survive_the_kill_of_the_broker(make_broker_on, tmp_path):
     assert sorted(read(broker, "out")) == ["after", "before"]
 
 
-def test_the_commands_of_the_page_run(broker, tmp_path):
+def test_documented_transaction_commands_run(broker, tmp_path):
     done = run("transactions", tmp_path, broker.address, tmp_path, "Docs/transactions.md")
     assert "5003" in done.stdout.split() and "CompleteCommit" in done.stdout
     assert "no transaction hangs" in done.stderr
 
 
-def test_an_open_transaction_is_described_and_aborted_by_hand(broker):
+def test_open_transaction_is_described_and_aborted_manually(broker):
     create(broker, "out", partitions=1)
     late = producer(broker, "gone")
     late.begin_transaction()
@@ -190,7 +193,7 @@ def test_an_open_transaction_is_described_and_aborted_by_hand(broker):
 
 
 def produce_without_a_coordinator(broker, topic):
-    """Opens a transaction in partition 0 that no coordinator knows of, with a record of an hour ago."""
+    """Opens a transaction in partition 0 that no coordinator knows about, with a record timestamped an hour ago."""
     batch = DefaultRecordBatchBuilder(2, 0, True, 4711, 0, 0, 1 << 16)
     batch.append(0, int(time.time() - 3600) * 1000, None, b"hangs", [])
     records = bytes(batch.build())
@@ -202,7 +205,7 @@ def produce_without_a_coordinator(broker, topic):
     assert struct.unpack_from(">h", response, 4 + 2 + len(topic) + 4 + 4)[0] == 0, response
 
 
-def test_a_hanging_transaction_is_reported_found_and_ended(make_broker):
+def test_hanging_transaction_is_reported_found_and_aborted(make_broker):
     broker = make_broker("transaction.partition.verification.enable=false")
     create(broker, "out", partitions=1)
     produce_without_a_coordinator(broker, "out")
@@ -219,7 +222,7 @@ def test_a_hanging_transaction_is_reported_found_and_ended(make_broker):
     assert read(broker, "out") == ["behind"]
 
 
-def test_a_file_is_written_whole_or_not_at_all(broker, tmp_path):
+def test_transactional_produce_writes_a_file_atomically(broker, tmp_path):
     create(broker, "out", partitions=1)
     lines = tmp_path / "lines"
     lines.write_text("0:a\n0:b\n7:c\n")
@@ -240,29 +243,29 @@ def test_a_file_is_written_whole_or_not_at_all(broker, tmp_path):
 
 
 @pytest.mark.release
-def test_a_loop_that_is_killed_copies_each_record_once(make_broker):
-    """Several members read, write and commit in transactions, and are killed at random, for LOOP_SECONDS."""
+def test_consume_transform_produce_is_exactly_once_despite_crashes(make_broker):
+    """Several members consume, produce and commit in transactions for LOOP_SECONDS while being killed at random."""
     broker = make_broker()
     create(broker, "in", "out", partitions=4)
     plain = confluent_kafka.Producer({"bootstrap.servers": broker.address, "enable.idempotence": True})
     count = 0
 
-    def begin(number):
+    def start_copier(number):
         return subprocess.Popen([sys.executable, COPIER, broker.address, f"copier-{number}"])
 
-    members = [begin(number) for number in range(3)]
-    chance = random.Random(24)
+    members = [start_copier(number) for number in range(3)]
+    rng = random.Random(24)
     end = time.monotonic() + int(os.environ.get("LOOP_SECONDS", 180 if FULL else 20))
     try:
         while time.monotonic() < end:
             for number in range(count, count := count + 300):
                 plain.produce("in", str(number), partition=number % 4)
             plain.flush(30)
-            time.sleep(chance.uniform(0.5, 2))
-            for victim in chance.sample(range(3), chance.choice((1, 1, 2))):
+            time.sleep(rng.uniform(0.5, 2))
+            for victim in rng.sample(range(3), rng.choice((1, 1, 2))):
                 members[victim].send_signal(signal.SIGKILL)
                 members[victim].wait(10)
-                members[victim] = begin(victim)
+                members[victim] = start_copier(victim)
         until(lambda: len(read(broker, "out")) >= count, 180, "the copies are not complete")
         assert sorted(int(value) for value in read(broker, "out")) == list(range(count))
     finally:

@@ -1,4 +1,4 @@
-"""Records that wait, and one copy of each, with kcat, confluent-kafka, pika and our commands, on one node and on three."""
+"""Delayed delivery and deduplication with kcat, confluent-kafka, pika and the CLI, on one node and on three."""
 import collections
 import datetime
 import json
@@ -33,7 +33,7 @@ def now():
 
 
 def create(node, topic, *options):
-    """The timestamps of its records say when they have appeared."""
+    """Creates a topic with LogAppendTime, so that timestamps show when records became visible."""
     martlet(node, "topic", "create", topic, "-c", "message.timestamp.type=LogAppendTime", *options)
 
 
@@ -67,7 +67,7 @@ def send(node, topic, records, producer=None, **settings):
     return results
 
 
-def test_delayed_records_leave_their_batch_and_appear_in_the_order_of_their_times(broker):
+def test_delayed_records_are_split_from_their_batch_and_delivered_in_due_order(broker):
     for codec in ["none", "zstd"]:
         create(broker, codec)
         due = now() + 3000
@@ -85,7 +85,7 @@ def test_delayed_records_leave_their_batch_and_appear_in_the_order_of_their_time
         assert found[-1]["headers"] == {"martlet-delayed": text, "own": "x"}
 
 
-def test_kcat_and_our_commands_delay_list_and_cancel_also_over_a_crash(make_broker):
+def test_delayed_records_are_produced_listed_and_canceled_across_a_crash(make_broker):
     node = make_broker(SETTING)
     create(node, "orders", "--partitions", "3")
     kcat(node, "orders", "a:1\nb:2\nb:3\nc:<4>\n", "-K:", "-H", "martlet-delay=level18")
@@ -111,7 +111,7 @@ def test_kcat_and_our_commands_delay_list_and_cancel_also_over_a_crash(make_brok
     assert "__delayed" not in martlet(node, "topic", "list").stdout
 
 
-def test_what_cannot_wait_is_refused_with_its_reason(broker):
+def test_invalid_delay_is_rejected_with_a_reason(broker):
     create(broker, "plain")
     create(broker, "compacted", "-c", "cleanup.policy=compact")
     for topic, options, reason in [
@@ -129,7 +129,7 @@ def test_what_cannot_wait_is_refused_with_its_reason(broker):
     assert error.code() == KafkaError.INVALID_RECORD and waiting(broker) == []
 
 
-def test_workers_of_both_protocols_pass_the_offsets_that_delayed_records_leave(make_amqp):
+def test_share_and_amqp_consumers_skip_offset_gaps_left_by_delayed_records(make_amqp):
     node = make_amqp(*SETTINGS)
     channel = connect(node).channel()
     channel.queue_declare("amqp", durable=True)
@@ -158,7 +158,7 @@ def test_gaps_in_a_batch_do_not_count_against_a_prefetch_limit(make_broker, code
     assert re.search(rb"^martlet_share_deliveries_total 4$", ask(admin_port(node), "/metrics")[2], re.M)
 
 
-def test_a_delayed_exchange_routes_by_the_bindings_of_the_later_time(channel):
+def test_delayed_exchange_routes_with_the_bindings_at_delivery_time(channel):
     with pytest.raises(ChannelClosedByBroker, match="'x-delayed-type' must be an existing exchange type"):
         channel.connection.channel().exchange_declare("none", **DELAYED)
     channel.exchange_declare("later", arguments={"x-delayed-type": "topic"}, **DELAYED)
@@ -178,12 +178,12 @@ def test_a_delayed_exchange_routes_by_the_bindings_of_the_later_time(channel):
             ("amq.fanout", b"a.late", -900), ("later", b"a.now", 0)]
 
 
-def test_an_id_is_stored_once_whoever_sends_it_also_after_a_crash(broker):
+def test_deduplication_works_across_producers_and_after_a_crash(broker):
     martlet(broker, "topic", "create", "payments", "-c", "martlet.dedup.window.ms=3600000")
     ids = [(f"{name}{copy}", {"martlet-id": name}) for name, copy in ["a1", "b1", "a2"]]
     assert send(broker, "payments", [*ids, ("no id", {}), ("no id", {})], **{"compression.type": "lz4"}) == list(range(5))
     kcat(broker, "payments", "b2\n", "-H", "martlet-id=b")
-    # Its timestamp does not say when it came.
+    # This record's timestamp does not reflect its arrival time.
     martlet(broker, "produce", "payments", "-H", "martlet-id=old", "--timestamp=-2d", input="old1\n")
     broker.kill()
     broker.start()
@@ -199,7 +199,7 @@ def test_an_id_is_stored_once_whoever_sends_it_also_after_a_crash(broker):
     until(lambda: kcat(broker, "payments", "a4\n", "-H", "martlet-id=a") or "a4" in values(broker, "payments"))
 
 
-def test_the_id_of_a_transaction_counts_when_it_has_committed(broker):
+def test_deduplication_id_in_a_transaction_takes_effect_on_commit(broker):
     martlet(broker, "topic", "create", "payments", "-c", "martlet.dedup.window.ms=3600000")
     first = Producer({"bootstrap.servers": broker.address, "transactional.id": "first"})
     first.init_transactions(60)
@@ -213,7 +213,7 @@ def test_the_id_of_a_transaction_counts_when_it_has_committed(broker):
     assert values(broker, "payments") == ["aborted3", "committed1"]
 
 
-def test_nothing_is_early_twice_or_lost_when_leaders_die(tmp_path):
+def test_leader_failures_cause_no_early_duplicate_or_lost_delayed_records(tmp_path):
     cluster = AmqpCluster(tmp_path, has_links=False)
     cluster.start()
     cluster.address = cluster.servers
@@ -255,6 +255,6 @@ def test_nothing_is_early_twice_or_lost_when_leaders_die(tmp_path):
         cluster.end()
 
 
-def test_the_commands_of_the_manual_run(broker, tmp_path):
+def test_documented_delay_commands_run(broker, tmp_path):
     printed = run("delays", tmp_path, broker.address, tmp_path, page="Docs/delays.md")
     assert printed.stdout.count("12 euros") == 1 and [row["key"] for row in waiting(broker, "timeouts")] == ["order-18"]

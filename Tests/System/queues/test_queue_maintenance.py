@@ -37,7 +37,7 @@ def test_queues_get_full_replication_while_a_node_is_stopped(cluster):
     until(lambda: "few-queue-replicas" in martlet(node, "doctor", "-o", "json", check=False).stdout)
 
 
-def test_health_names_a_queue_that_cannot_store_messages(cluster):
+def test_health_reports_a_queue_that_cannot_store_messages(cluster):
     leader, publisher, other = cluster.declare("jobs")
     martlet(leader, "topic", "set", "queue.jobs", "min.insync.replicas=3")
     stop(other)
@@ -66,7 +66,7 @@ def test_a_reset_reaches_amqp_consumers_that_stay_subscribed(cluster):
         assert [(body, method.redelivered) for method, body in got] == [("a", True), ("b", True)]
 
 
-def test_a_batch_that_a_full_queue_refuses_leaves_no_delayed_record_behind(amqp, channel):
+def test_batch_rejected_by_a_full_queue_leaves_no_delayed_records(amqp, channel):
     martlet(amqp, "queue", "create", "jobs", "--max-records", "5", "--overflow", "reject")
     settings = {"bootstrap.servers": amqp.address, "enable.idempotence": True, "batch.num.messages": 2,
                 "retry.backoff.max.ms": 100, "log_level": 0}

@@ -1,4 +1,7 @@
-"""Queues on one node, with kcat, confluent-kafka and our commands: expiry, limits, one worker at a time, and what is done goes."""
+"""Queues on one node, with kcat, confluent-kafka and the CLI.
+
+Covers expiry, length limits, single active consumer, and deletion of acknowledged records.
+"""
 import subprocess
 import sys
 
@@ -14,7 +17,7 @@ def node(make_broker):
     return make_broker(*SETTINGS)
 
 
-def test_a_queue_from_its_creation_to_its_deletion(node):
+def test_queue_lifecycle_from_creation_to_deletion(node):
     martlet(node, "queue", "create", "jobs", "--tries", "3", "--delays", "1h", "--dead-letters", "--ttl", "1h")
     assert "exists already" in martlet(node, "queue", "create", "jobs", check=False).stderr
     martlet(node, "queue", "publish", "jobs", input=lines(range(6)))
@@ -31,7 +34,7 @@ def test_a_queue_from_its_creation_to_its_deletion(node):
     assert counts(node) == (0, 0, 0, None)
 
 
-def test_what_is_no_queue_is_refused_with_the_reason(node):
+def test_invalid_queue_operations_are_rejected_with_a_reason(node):
     martlet(node, "topic", "create", "queue.taken")
     martlet(node, "group", "set", "queue.set", "share.delivery.count.limit=3")
     martlet(node, "queue", "create", "jobs")
@@ -45,7 +48,7 @@ def test_what_is_no_queue_is_refused_with_the_reason(node):
         assert done.returncode != 0 and reason in done.stderr, (words, done.stderr)
 
 
-def test_what_expires_is_a_dead_letter_once_though_nobody_works(node):
+def test_expired_record_is_dead_lettered_once_without_consumers(node):
     martlet(node, "queue", "create", "jobs", "--dead-letters")
     kcat(node, "queue.jobs", "short\n", "-H", "martlet-ttl=200", "-z", "zstd")
     kcat(node, "queue.jobs", "long\n", "-H", "martlet-ttl=2h")
@@ -60,7 +63,7 @@ def test_what_expires_is_a_dead_letter_once_though_nobody_works(node):
     until(lambda: [value for value, _ in letters(node, "dlq.queue.jobs")] == ["short", "late"])
 
 
-def test_any_share_group_passes_over_expired_records_and_consumers_see_them(node):
+def test_share_groups_skip_expired_records_but_regular_consumers_see_them(node):
     martlet(node, "topic", "create", "prices", "--partitions", "1")
     martlet(node, "group", "set", "w", "share.auto.offset.reset=earliest")
     produce(node.address, "prices", 3000, per_batch=100, headers={"martlet-ttl": "5s"}, timestamp=1_700_000_000_000)
@@ -71,7 +74,7 @@ def test_any_share_group_passes_over_expired_records_and_consumers_see_them(node
 
 
 @pytest.mark.parametrize("limit", [("--max-records", "10"), ("--max-bytes", "10500")])
-def test_a_full_queue_gives_up_its_oldest(node, limit):
+def test_full_queue_drops_its_oldest_records(node, limit):
     martlet(node, "queue", "create", "jobs", "--dead-letters", *limit)
     kcat(node, "queue.jobs", lines(f"{number:01000}" for number in range(25)))
     until(lambda: counts(node)[3] >= 15)
@@ -81,7 +84,7 @@ def test_a_full_queue_gives_up_its_oldest(node, limit):
     until(lambda: [int(value) for value, _ in letters(node, "dlq.queue.jobs")] == list(range(25 - kept)))
 
 
-def test_what_transactions_leave_in_the_log_pushes_no_message_out(node):
+def test_aborted_records_and_transaction_markers_do_not_count_toward_the_length_limit(node):
     martlet(node, "queue", "create", "jobs", "--max-records", "3")
     producer = Producer({"bootstrap.servers": node.address, "transactional.id": "t", "log_level": 0})
     producer.init_transactions(60)
@@ -95,7 +98,7 @@ def test_what_transactions_leave_in_the_log_pushes_no_message_out(node):
     assert martlet(node, "queue", "get", "jobs", "-n", "3").stdout == "b\nc\nd\n"
 
 
-def test_a_full_queue_that_rejects_loses_nothing(node):
+def test_reject_overflow_policy_loses_no_records(node):
     martlet(node, "queue", "create", "jobs", "--max-records", "20", "--overflow", "reject")
     done = martlet(node, "queue", "publish", "jobs", "--timeout", "3s", input=lines(range(30)), check=False)
     assert done.returncode != 0 and "queue is full" in done.stderr and counts(node)[0] == 20
@@ -110,7 +113,7 @@ def test_a_full_queue_that_rejects_loses_nothing(node):
     assert producer.flush(60) == 0 and not errors
 
 
-def test_done_records_go_when_all_groups_have_done_them(node):
+def test_records_are_deleted_once_all_groups_have_acknowledged_them(node):
     martlet(node, "queue", "create", "jobs", "--keep", "0", "-c", "martlet.queue.groups=queue.jobs,audit",
             "-c", "segment.bytes=1MiB")
     kcat(node, "queue.jobs", lines(f"{number:01000}" for number in range(5000)), "-X", "batch.num.messages=100")
@@ -125,7 +128,7 @@ def wait_for_sessions(node, count):
         line.split()[-2:] for line in martlet(node, "cluster", "metrics").stdout.splitlines()))
 
 
-def test_one_works_and_the_next_takes_over(node):
+def test_single_active_consumer_fails_over(node):
     martlet(node, "queue", "create", "jobs", "--single-active")
     with Working(node.address) as first:
         kcat(node, "queue.jobs", "0\n")
@@ -140,7 +143,7 @@ def test_one_works_and_the_next_takes_over(node):
             assert second.lines == ["next"]
 
 
-def test_a_broken_worker_does_not_eat_the_queue(node):
+def test_failing_worker_does_not_exhaust_delivery_attempts(node):
     martlet(node, "queue", "create", "jobs", "--tries", "2", "--dead-letters")
     with Working(node.address, "--exec", "exit 1"), Working(node.address, "--exec", "cat; echo; sleep 0.02") as good:
         wait_for_sessions(node, 2)
@@ -149,7 +152,7 @@ def test_a_broken_worker_does_not_eat_the_queue(node):
         assert sorted(map(int, good.lines)) == list(range(40))
 
 
-def test_records_that_are_passed_over_or_given_up_are_named(node):
+def test_skipped_and_discarded_records_are_reported(node):
     martlet(node, "topic", "create", "tele", "--partitions", "1")
     kcat(node, "tele", lines(range(3)))
     assert "3 records were in tele before this group" in martlet(node, "work", "tele", "-g", "late", "--idle", "1s").stderr
@@ -159,7 +162,7 @@ def test_records_that_are_passed_over_or_given_up_are_named(node):
     assert "no topic for dead letters" in martlet(node, "doctor", check=False).stdout
 
 
-def test_the_python_of_the_manual_works_on_a_queue(node):
+def test_documented_python_worker_consumes_from_a_queue(node):
     program = (ROOT / "Docs/queues.md").read_text().split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
     martlet(node, "queue", "create", "jobs")
     martlet(node, "queue", "publish", "jobs", input="first\n")

@@ -1,4 +1,4 @@
-"""Queues on three nodes keep their word when their leaders die."""
+"""Queues on three nodes keep their guarantees when their leaders fail."""
 import subprocess
 
 from chaos_cluster import Cluster
@@ -8,7 +8,7 @@ from share_groups import SETTINGS, martlet, share_consumer
 from shares_cluster_fixtures import leader
 
 
-def test_expiry_limits_and_one_active_worker_through_the_death_of_leaders(tmp_path):
+def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_path):
     cluster = Cluster(tmp_path, has_links=False)
     for node in cluster.nodes:
         node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=3"])

@@ -1,4 +1,7 @@
-"""What an acknowledgement costs the broker, counted as in test_cost.py: the same in a window of ten runs and in one of 10,000."""
+"""The broker's cost per acknowledgement, measured as in test_cost.py.
+
+It must be the same whether the in-flight window has 10 or 10,000 runs (ranges of offsets in the same state).
+"""
 import itertools
 import struct
 
@@ -14,12 +17,12 @@ pytestmark = pytest.mark.production_build
 ROUNDS = 50
 
 
-def text(value):
+def compact_string(value):
     return variable(len(value) + 1) + value.encode()
 
 
 class Member(Peer):
-    """Has all `count` records of a queue of its own."""
+    """A share group member that has acquired all `count` records of its own queue."""
 
     def __init__(self, broker, name, count):
         super().__init__(broker.port)
@@ -27,8 +30,8 @@ class Member(Peer):
                 "-c", "share.record.lock.duration.ms=3600000", "--keep", "1h", "--timeout", "60s")
         martlet(broker, "queue", "publish", name, input="x\n" * count)
         self.epochs = itertools.count()
-        self.who = text(f"queue.{name}") + text("m")
-        self.send_flexible(3, 12, b"\2" + bytes(16) + text(f"queue.{name}") + b"\0\0\0\0")
+        self.who = compact_string(f"queue.{name}") + compact_string("m")
+        self.send_flexible(3, 12, b"\2" + bytes(16) + compact_string(f"queue.{name}") + b"\0\0\0\0")
         self.topic = self.answer().split(f"queue.{name}".encode())[1][:16]
         last = struct.pack(">qh", count - 1, 1)
         until(lambda: last in self.fetch(count))
@@ -48,7 +51,7 @@ class Member(Peer):
         assert answer[5:7] == bytes(2) and answer.split(self.topic)[1][5:7] == bytes(2), answer
 
 
-def test_an_acknowledgement_costs_the_same_in_a_window_of_10000_runs(tmp_path):
+def test_acknowledgement_cost_is_the_same_with_10_and_10000_offset_ranges(tmp_path):
     broker = CountedBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
                            "martlet.threads=1",
                            "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000")
@@ -56,7 +59,8 @@ def test_an_acknowledgement_costs_the_same_in_a_window_of_10000_runs(tmp_path):
     found = {}
     try:
         for runs in (10, 10_000):
-            # Every other record is done, but for a stretch in the middle, which the counted acknowledgements finish one by one.
+            # Acknowledge every other record, except for a range in the middle that the measured requests acknowledge
+            # one by one.
             middle, count = runs // 4 * 2, runs + 8 * ROUNDS
             member = Member(broker, f"runs{runs}", count)
             member.accept(*range(1, middle, 2), *range(middle + 8 * ROUNDS + 1, count, 2))

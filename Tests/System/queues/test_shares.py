@@ -1,4 +1,7 @@
-"""Work queues with confluent-kafka's ShareConsumer: each record to one worker, again if that fails, aside if it always does."""
+"""Work queues with confluent-kafka's ShareConsumer.
+
+Each record goes to one worker, is redelivered if processing fails, and is dead-lettered if it keeps failing.
+"""
 import subprocess
 import sys
 import threading
@@ -12,7 +15,7 @@ from share_groups import NO_TIMEOUTS, SETTINGS, martlet, produce, share_consumer
 
 @pytest.fixture
 def queue(make_broker, request):
-    """A broker with the topic `jobs` of one partition, and the group `workers`, which begins with the first record."""
+    """A broker with the single-partition topic `jobs` and the group `workers`, which starts at the earliest offset."""
     broker = make_broker(*SETTINGS, *getattr(request, "param", ()))
     martlet(broker, "topic", "create", "jobs", "--partitions", "1")
     martlet(broker, "group", "set", "workers", "share.auto.offset.reset=earliest")
@@ -20,7 +23,7 @@ def queue(make_broker, request):
 
 
 class Worker(threading.Thread):
-    """Accepts what it gets, until it is told to end."""
+    """Accepts every record it receives until it is stopped."""
 
     def __init__(self, address, done, pause=0.0):
         super().__init__()
@@ -49,7 +52,8 @@ def test_twenty_workers_share_one_partition(queue):
     for worker in workers:
         worker.start()
     until(lambda: len(martlet(queue, "group", "members", "workers", "--no-headers", check=False).stdout.splitlines()) == 20)
-    # A member fetches only some time after it has joined, and the others need half a second for all jobs.
+    # Wait for all share sessions: a member starts fetching some time after it joins, and the others could finish all
+    # jobs in half a second.
     until(lambda: martlet(queue, "cluster", "metrics", "share_sessions", "--no-headers").stdout.split()[-1] == "20")
     produce(queue.address, "jobs", 5000)
     until(lambda: len(done) >= 5000)
@@ -72,7 +76,7 @@ def test_the_records_of_a_killed_worker_are_redelivered_without_a_timeout(queue)
     done = []
     worker = Worker(queue.address, done)
     worker.start()
-    # The worker has its partition when it gets a record that the victim does not have.
+    # Receiving a record that the victim has not acquired shows that the worker has been assigned the partition.
     produce(queue.address, "jobs", 1)
     until(lambda: len(done) == 1)
     assert done == [(0, 1)]
@@ -84,7 +88,7 @@ def test_the_records_of_a_killed_worker_are_redelivered_without_a_timeout(queue)
     assert sorted(done[1:]) == [(number, 2) for number in range(10)]
 
 
-def test_a_record_that_always_fails_is_put_aside_and_can_come_back(queue):
+def test_poison_record_is_dead_lettered_and_can_be_redriven(queue):
     martlet(queue, "topic", "create", "dlq.jobs", "--partitions", "1", "-c", "errors.deadletterqueue.group.enable=true")
     martlet(queue, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs",
             "errors.deadletterqueue.copy.record.enable=true", "share.delivery.count.limit=3")
@@ -92,7 +96,7 @@ def test_a_record_that_always_fails_is_put_aside_and_can_come_back(queue):
     consumer = share_consumer(queue.address, "workers", "jobs")
     tries = {"0": 0, "1": 0}
 
-    def fail_with_zero():
+    def release_record_zero():
         for message in consumer.poll(0.2):
             value = message.value().decode()
             tries[value] += 1
@@ -101,24 +105,24 @@ def test_a_record_that_always_fails_is_put_aside_and_can_come_back(queue):
         consumer.commit_sync(10)
         return "0" in martlet(queue, "consume", "dlq.jobs", "--offset", "start", "-e").stdout.split()
 
-    until(fail_with_zero)
+    until(release_record_zero)
     assert tries == {"0": 3, "1": 1}
     listed = martlet(queue, "dlq", "list", "--no-headers").stdout.split()
     assert listed[:2] == ["dlq.jobs", "1"]
     peeked = martlet(queue, "dlq", "peek", "dlq.jobs").stdout
     assert "jobs-0" in peeked and "workers" in peeked
     martlet(queue, "dlq", "redrive", "dlq.jobs", "--execute")
-    # A second time there is nothing left to bring back.
+    # A second redrive finds nothing left.
     assert "no dead letters" in martlet(queue, "dlq", "redrive", "dlq.jobs", "--execute").stderr
     back = until(lambda: [message for message in consumer.poll(1)])
     assert [(m.value(), m.key(), m.headers(), m.delivery_count()) for m in back] == [(b"0", b"k", [("trace", b"\x00\x01")], 1)]
     consumer.acknowledge(back[0])
     consumer.close()
-    # Behind the record, the log has the end of the transaction that brought it back.
+    # In the log, the record is followed by the commit marker of the redrive transaction.
     until(lambda: martlet(queue, "group", "describe", "workers", "--sample", "0", "--no-headers").stdout.split()[5] == "0")
 
 
-def test_a_group_at_its_limit_says_so(queue):
+def test_group_explain_reports_the_record_lock_limit(queue):
     martlet(queue, "group", "set", "workers", "share.partition.max.record.locks=100")
     produce(queue.address, "jobs", 150)
     consumer = share_consumer(queue.address, "workers", "jobs", max_poll_records=500)
@@ -132,7 +136,7 @@ def test_a_group_at_its_limit_says_so(queue):
     consumer.close()
 
 
-def test_dead_letters_that_cannot_be_written_are_a_problem_of_the_cluster(queue):
+def test_health_reports_failed_dead_letter_writes(queue):
     martlet(queue, "topic", "create", "dlq.jobs", "--partitions", "1")
     martlet(queue, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs")
     produce(queue.address, "jobs", 1)
@@ -147,8 +151,8 @@ def test_dead_letters_that_cannot_be_written_are_a_problem_of_the_cluster(queue)
     consumer.close()
 
 
-def test_a_group_that_waits_for_its_next_tries_is_a_problem_of_the_cluster(queue):
-    """Beside the records that members may have, 10,000 may be delayed."""
+def test_health_reports_a_group_stalled_by_retry_delays(queue):
+    """Up to 10,000 records may be waiting for a retry, in addition to those that members may acquire."""
     martlet(queue, "group", "set", "workers", "share.partition.max.record.locks=100", "martlet.share.retry.delays=1h")
     produce(queue.address, "jobs", 10_500, per_batch=50)
     assert "share-standstill" not in martlet(queue, "cluster", "health", check=False).stdout

@@ -1,4 +1,4 @@
-"""A share group whose records and stored states are on different brokers, when one of these dies."""
+"""Broker failures when a share group's partition leader and share coordinator are on different brokers."""
 import subprocess
 import sys
 import threading
@@ -20,14 +20,14 @@ def martlet(cluster, *words, check=True):
 
 @pytest.fixture
 def cluster(tmp_path, request):
-    """Three brokers: one leads the topic `jobs`, another one has the states of its groups."""
+    """Three brokers: one leads the topic `jobs`, and another is the share coordinator for its groups."""
     made = Cluster(tmp_path, has_links=False)
     settings = [*SETTINGS, "share.coordinator.state.topic.num.partitions=1", *getattr(request, "param", ())]
     for node in made.nodes:
         node.settings |= dict(setting.split("=") for setting in settings)
     made.start()
     made.make("first", 1)
-    # The first worker of the cluster makes the topic of the states.
+    # The first worker in the cluster triggers creation of the share state topic.
     martlet(made, "work", "first", "-g", "first", "--idle", "1s")
     states = leader(made, "__share_group_state").number
     others = [node.number for node in made.nodes if node.number != states]
@@ -40,7 +40,7 @@ def cluster(tmp_path, request):
 
 
 class Worker:
-    """`martlet work`, with the records that it has printed."""
+    """A `martlet work` process and the records it has printed."""
 
     def __init__(self, cluster):
         self.process = subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", cluster.servers],

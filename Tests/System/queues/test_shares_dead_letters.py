@@ -1,4 +1,4 @@
-"""`martlet dlq`, with dead letters made by hand as brokers write them."""
+"""`martlet dlq`, tested with synthetic dead letters in the format that brokers write."""
 import collections
 import json
 import subprocess
@@ -12,15 +12,15 @@ from share_groups import martlet
 
 @pytest.fixture
 def letters(make_broker):
-    """A broker with the topic `jobs` and its dead letters."""
+    """A broker with the topic `jobs` and its dead-letter topic."""
     broker = make_broker()
     martlet(broker, "topic", "create", "jobs", "--partitions", "2")
     martlet(broker, "topic", "create", "dlq.jobs", "--partitions", "2", "-c", "errors.deadletterqueue.group.enable=true")
     return broker
 
 
-def put_aside(address, letters):
-    """Writes dead letters: value, key, own headers, and the place of the original record."""
+def write_dead_letters(address, letters):
+    """Writes dead letters given as (value, key, user headers, the original record's topic, partition and offset)."""
     producer = Producer({"bootstrap.servers": address, "queue.buffering.max.messages": 1000000})
     for value, key, own, (topic, partition, offset) in letters:
         causes = {"topic": topic, "partition": partition, "offset": offset, "group": "workers", "delivery.count": 5,
@@ -36,8 +36,8 @@ def records(broker, topic):
     return [json.loads(line) for line in lines]
 
 
-def test_records_come_back_as_they_were(letters):
-    put_aside(letters.address, [(b"a\x00", b"k", [("trace", b"1"), ("trace", b"2")], ("jobs", 1, 7)),
+def test_redrive_preserves_key_value_headers_and_partition(letters):
+    write_dead_letters(letters.address, [(b"a\x00", b"k", [("trace", b"1"), ("trace", b"2")], ("jobs", 1, 7)),
                                 (None, b"gone", [], ("jobs", 0, 3))])
     assert "nothing was brought back" in martlet(letters, "dlq", "redrive", "dlq.jobs").stderr
     assert records(letters, "jobs") == []
@@ -48,9 +48,9 @@ def test_records_come_back_as_they_were(letters):
     assert (found[0]["key"], found[0]["value"], found[0].get("headers")) == ("gone", None, None)
 
 
-def test_a_dead_letter_without_content_brings_the_original_back_while_it_exists(letters):
+def test_redrive_without_copied_content_uses_the_original_record_if_it_exists(letters):
     martlet(letters, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
-    put_aside(letters.address, [(None, None, [], ("jobs", 0, 1)), (None, None, [], ("jobs", 0, 5))])
+    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, 1)), (None, None, [], ("jobs", 0, 5))])
     assert "second" in martlet(letters, "dlq", "peek", "dlq.jobs").stdout
     failed = martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
     assert failed.returncode == 3 and "dlq.jobs-0 offset 1" in failed.stderr and "--skip-missing" in failed.stderr
@@ -59,10 +59,10 @@ def test_a_dead_letter_without_content_brings_the_original_back_while_it_exists(
     assert [(record["key"], record["value"]) for record in records(letters, "jobs")][2:] == [("k", "second")]
 
 
-def test_originals_that_lie_side_by_side_come_in_few_requests(letters):
+def test_adjacent_original_records_are_fetched_in_few_requests(letters):
     count = 2000
     martlet(letters, "produce", "jobs", "-p", "0", input="".join(f"{number}\n" for number in range(count)))
-    put_aside(letters.address, [(None, None, [], ("jobs", 0, number)) for number in range(count)])
+    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, number)) for number in range(count)])
     name = 'martlet_requests_total{api="Fetch"}'
     before = figures(letters).get(name, 0)
     martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute")
@@ -70,9 +70,9 @@ def test_originals_that_lie_side_by_side_come_in_few_requests(letters):
     assert [record["value"] for record in records(letters, "jobs")] == [str(number) for number in range(count)] * 2
 
 
-def test_one_dead_letter_comes_back_once(letters):
+def test_redriving_a_single_dead_letter_is_idempotent(letters):
     martlet(letters, "produce", "jobs", "-p", "0", "-K", ":", input="k:first\nk:second\n")
-    put_aside(letters.address, [(None, None, [], ("jobs", 0, 0)), (None, None, [], ("jobs", 0, 1))])
+    write_dead_letters(letters.address, [(None, None, [], ("jobs", 0, 0)), (None, None, [], ("jobs", 0, 1))])
     shown = [json.loads(line) for line in martlet(letters, "dlq", "peek", "dlq.jobs", "-o", "json").stdout.splitlines()]
     assert [letter["original"] for letter in shown] == [{"key": "k", "value": "first"}, {"key": "k", "value": "second"}]
     place = f"{shown[1]['record']['partition']}:{shown[1]['record']['offset']}"
@@ -83,24 +83,24 @@ def test_one_dead_letter_comes_back_once(letters):
     assert "mark the dead letters of dlq.jobs" in martlet(letters, "group", "describe", "dlq.jobs.redrive", "--sample", "0").stderr
     assert [record["value"] for record in records(letters, "jobs")] == ["first", "second", "second"]
     assert martlet(letters, "dlq", "redrive", "dlq.jobs", "--at", "x", check=False).returncode == 2
-    # The group that keeps the marks is for nobody: with a lag it would raise alerts.
+    # The group that tracks redrive progress is hidden, because its lag would trigger alerts.
     assert "redrive" not in martlet(letters, "group", "list").stdout + martlet(letters, "cluster", "metrics", "group_").stdout
     assert "dlq.jobs.redrive" in martlet(letters, "group", "list", "--internal").stdout
     assert "dlq.jobs.redrive,dlq.jobs,0,0" in martlet(letters, "group", "reset", "--all-groups", "--to-current", "--export").stdout
     assert "redrive" not in martlet(letters, "group", "reset", "--all-groups", "--to-earliest").stdout
 
 
-def test_the_topic_of_a_dead_letter_may_be_gone(letters):
-    put_aside(letters.address, [(b"a", None, [], ("old", 1, 7))])
+def test_redrive_handles_a_missing_source_topic(letters):
+    write_dead_letters(letters.address, [(b"a", None, [], ("old", 1, 7))])
     failed = martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
     assert failed.returncode == 3 and "'old', which does not exist" in failed.stderr
     martlet(letters, "dlq", "redrive", "dlq.jobs", "--execute", "--to", "jobs")
     assert [record["value"] for record in records(letters, "jobs")] == ["a"]
 
 
-def test_what_is_brought_back_comes_once_although_the_command_is_killed(letters):
+def test_redrive_is_exactly_once_even_if_the_command_is_killed(letters):
     count = 100_000
-    put_aside(letters.address, [(b"%0100d" % number, None, [], ("jobs", number % 2, number)) for number in range(count)])
+    write_dead_letters(letters.address, [(b"%0100d" % number, None, [], ("jobs", number % 2, number)) for number in range(count)])
     killed = subprocess.Popen([str(BINARY), "dlq", "redrive", "dlq.jobs", "--execute", "-b", letters.address])
     until(lambda: "\t" in martlet(letters, "consume", "jobs", "--offset", "start", "-e", "-n", "1", "-f", "%o\\t").stdout)
     killed.kill()
@@ -123,11 +123,11 @@ def test_a_group_without_its_dead_letter_topic_gets_advice(make_broker):
     assert "topic dlq.jobs" not in martlet(broker, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs").stderr
 
 
-def test_the_list_of_dead_letter_topics_says_what_to_do_next(make_broker):
+def test_dlq_list_suggests_the_next_step(make_broker):
     broker = make_broker()
     assert "martlet group set GROUP errors.deadletterqueue.topic.name=dlq.NAME" in martlet(broker, "dlq", "list").stderr
     martlet(broker, "topic", "create", "jobs")
     martlet(broker, "topic", "create", "dlq.jobs", "-c", "errors.deadletterqueue.group.enable=true")
     assert martlet(broker, "dlq", "list").stderr == ""
-    put_aside(broker.address, [(b"a", None, [], ("jobs", 0, 1))])
+    write_dead_letters(broker.address, [(b"a", None, [], ("jobs", 0, 1))])
     assert "martlet dlq peek dlq.jobs" in martlet(broker, "dlq", "list").stderr

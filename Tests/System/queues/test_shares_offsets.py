@@ -1,4 +1,4 @@
-"""What an operator does with the offsets of a share group: reset, forget, delete."""
+"""Share group administration: resetting offsets, deleting offsets and deleting the group."""
 import subprocess
 
 import pytest
@@ -17,7 +17,7 @@ def queue(make_broker):
 
 
 def work(queue, *words):
-    """What a worker takes and finishes."""
+    """Runs a worker and returns the records it processed."""
     return martlet(queue, "work", "jobs", "-g", "workers", "--from-beginning", *words).stdout.split()
 
 
@@ -32,7 +32,7 @@ def refused(queue, *words):
     return done.stderr
 
 
-def test_a_group_goes_back_and_ahead_while_it_has_no_workers(queue):
+def test_empty_share_group_can_be_reset_backward_and_forward(queue):
     jobs = [str(number) for number in range(10)]
     assert work(queue, "-n", "4") == jobs[:4]
     assert "nothing was changed" in martlet(queue, "group", "reset", "workers", "--to-earliest").stderr
@@ -44,7 +44,7 @@ def test_a_group_goes_back_and_ahead_while_it_has_no_workers(queue):
     assert work(queue, "-n", "3") == jobs[7:]
 
 
-def test_the_offsets_of_a_group_with_workers_stay(queue):
+def test_offsets_of_an_active_share_group_cannot_be_changed(queue):
     worker = subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address],
                               stdout=subprocess.PIPE, text=True)
     until(lambda: lag(queue) == "0")
@@ -57,7 +57,7 @@ def test_the_offsets_of_a_group_with_workers_stay(queue):
     assert len(worker.communicate(timeout=60)[0].split()) == 10
 
 
-def test_a_group_forgets_whole_topics(queue):
+def test_offsets_are_deleted_for_whole_topics_only(queue):
     work(queue, "-n", "10")
     assert "leave the partitions out" in refused(queue, "delete-offsets", "workers", "jobs:0")
     assert "has no offsets of topic 'other'" in refused(queue, "delete-offsets", "workers", "other")
@@ -65,7 +65,7 @@ def test_a_group_forgets_whole_topics(queue):
     assert len(work(queue, "-n", "10")) == 10
 
 
-def test_a_deleted_group_begins_anew_although_a_record_of_it_waits(queue):
+def test_deleted_group_starts_over_despite_a_pending_retry(queue):
     martlet(queue, "group", "set", "workers", "martlet.share.retry.delays=1h")
     work(queue, "-n", "10", "--exec", "test $(cat) != 3")
     assert lag(queue) == "1"
@@ -74,7 +74,7 @@ def test_a_deleted_group_begins_anew_although_a_record_of_it_waits(queue):
     assert len(work(queue, "-n", "10")) == 10
 
 
-def test_the_marker_of_a_transaction_is_no_job(queue):
+def test_transaction_marker_does_not_count_as_lag(queue):
     work(queue, "-n", "10")
     martlet(queue, "produce", "jobs", "--transactional-id", "books", input="10\n")
     assert work(queue, "-n", "1") == ["10"]

@@ -1,4 +1,4 @@
-"""A broker that has lost its controller confirms by writes of share states that it still leads."""
+"""A broker that cannot reach the controller confirms its partition leadership by writing share state."""
 import pytest
 from admin_listener import admin_port, ask
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -14,7 +14,7 @@ PARTITIONS = 150
 @pytest.fixture
 def nodes(make_node):
     port = free_port()
-    # A broker that a busy machine has got fenced would stay so without the controller.
+    # If a busy machine got the broker fenced, it would stay fenced once the controller is gone.
     common = {"controller_quorum_voters": f"1@127.0.0.1:{port}"}
     controller = make_node(port, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{port}", **common)
     broker = make_node(martlet_admin_listener="http://127.0.0.1:0", offsets_topic_num_partitions=1,
@@ -27,8 +27,8 @@ def nodes(make_node):
     return controller, broker
 
 
-def test_a_fetch_confirms_few_of_its_empty_partitions(nodes):
-    """A write for each of them kept a slow broker so busy that it never got its session back."""
+def test_share_fetch_confirms_leadership_for_few_empty_partitions(nodes):
+    """One write per empty partition used to keep a slow broker so busy that it never regained its session."""
     controller, broker = nodes
     martlet(broker, "topic", "create", "wide", "-p", str(PARTITIONS))
     martlet(broker, "group", "set", "workers", "share.auto.offset.reset=earliest")

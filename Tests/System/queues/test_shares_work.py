@@ -1,4 +1,4 @@
-"""`martlet work`: each record to one run of a program, whose exit code decides what becomes of it."""
+"""`martlet work` runs a program once per record. The exit code determines how the record is acknowledged."""
 import collections
 import signal
 import subprocess
@@ -17,18 +17,18 @@ def queue(make_broker):
 
 
 def work(queue, *words, **options):
-    """A worker that begins with the first record."""
+    """Starts a worker that reads from the earliest offset."""
     return subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address, *words],
                             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
 
 
 def lag(queue):
-    """The number of records that the group has not finished."""
+    """Returns the number of records that the group has not finished processing."""
     found = martlet(queue, "group", "describe", "workers", "--sample", "0", "--no-headers", check=False).stdout.split()
     return found[5] if len(found) > 5 else None
 
 
-def test_a_program_gets_the_record_and_its_exit_code_decides(queue):
+def test_program_receives_the_record_and_its_exit_code_sets_the_outcome(queue):
     produce(queue.address, "jobs", 4, key="k", headers=[("trace-id", b"t1")])
     program = """read value || true
 echo "$value $RECORD_TOPIC $RECORD_PARTITION $RECORD_OFFSET $RECORD_DELIVERY_COUNT $RECORD_KEY $RECORD_HEADER_TRACE_ID"
@@ -37,7 +37,7 @@ case $value in 1) exit 65;; 2) test $RECORD_DELIVERY_COUNT -gt 1;; 3) kill -9 $$
     out, err = worker.communicate(timeout=120)
     assert worker.returncode == 0, err
     tries = collections.Counter(line.split()[0] for line in out.splitlines())
-    # The one that always dies is tried as often as the group allows.
+    # The record that always crashes the program is retried up to the group's delivery limit.
     assert tries == {"0": 1, "1": 1, "2": 2, "3": 5}
     assert "0 jobs 0 0 1 k t1" in out.splitlines()
     assert "offset 1: exit code 65, rejected" in err and "offset 3: ended by signal 9, released (delivery 5)" in err
@@ -49,7 +49,7 @@ case $value in 1) exit 65;; 2) test $RECORD_DELIVERY_COUNT -gt 1;; 3) kill -9 $$
 def test_several_programs_run_at_once_and_their_locks_are_renewed(queue, tmp_path):
     martlet(queue, "group", "set", "workers", "share.record.lock.duration.ms=2000")
     produce(queue.address, "jobs", 4, per_batch=4)
-    # Each waits for the others, for longer than a lock lasts.
+    # Each program waits for the others to start, then runs for longer than the record lock duration.
     program = f"""cd {tmp_path}; touch began-$RECORD_OFFSET; until [ $(ls began-* | wc -l) -ge 4 ]; do sleep 0.05; done; sleep 6
 echo $RECORD_OFFSET $RECORD_DELIVERY_COUNT"""
     worker = work(queue, "--exec", program, "--parallel", "4", "-n", "4")
@@ -59,7 +59,7 @@ echo $RECORD_OFFSET $RECORD_DELIVERY_COUNT"""
     assert "4 done, 0 released, 0 rejected" in err
 
 
-def test_a_signal_lets_the_running_program_finish_and_the_rest_goes_to_others(queue, tmp_path):
+def test_signal_lets_the_running_program_finish_and_leaves_the_rest_to_other_workers(queue, tmp_path):
     produce(queue.address, "jobs", 10, per_batch=10)
     worker = work(queue, "--exec", f"touch {tmp_path}/began; until [ -e {tmp_path}/go ]; do sleep 0.05; done; cat")
     until(lambda: (tmp_path / "began").exists())
@@ -73,7 +73,7 @@ def test_a_signal_lets_the_running_program_finish_and_the_rest_goes_to_others(qu
     until(lambda: lag(queue) == "0")
 
 
-def test_a_second_signal_ends_the_program_too(queue, tmp_path):
+def test_second_signal_terminates_the_running_program(queue, tmp_path):
     produce(queue.address, "jobs", 1)
     worker = work(queue, "--exec", f"touch {tmp_path}/began; sleep 1000")
     until(lambda: (tmp_path / "began").exists())
@@ -87,14 +87,14 @@ def test_a_second_signal_ends_the_program_too(queue, tmp_path):
 
 
 @pytest.mark.parametrize("hang", ["sleep 1000", "{ trap '' TERM; sleep 1000; }"])
-def test_a_program_that_hangs_is_ended(queue, hang):
+def test_hung_program_is_terminated_at_the_time_limit(queue, hang):
     produce(queue.address, "jobs", 1)
     worker = work(queue, "--exec", f"test $RECORD_DELIVERY_COUNT = 2 || {hang}", "--time-limit", "1s", "-n", "2")
     _, err = worker.communicate(timeout=60)
     assert worker.returncode == 0 and "ended after the time limit, released (delivery 1)" in err and "1 done, 1 released" in err
 
 
-def test_a_command_that_does_not_exist_ends_the_worker_and_not_the_records(queue):
+def test_missing_command_stops_the_worker_without_losing_records(queue):
     produce(queue.address, "jobs", 3)
     worker = work(queue, "--exec", "no-such-program")
     _, err = worker.communicate(timeout=60)
@@ -104,7 +104,7 @@ def test_a_command_that_does_not_exist_ends_the_worker_and_not_the_records(queue
     until(lambda: lag(queue) == "0")
 
 
-def test_the_examples_of_the_page_on_queues_run(make_broker, tmp_path):
+def test_documented_queue_examples_run(make_broker, tmp_path):
     broker = make_broker(*SETTINGS)
     done = run("queues", tmp_path, broker.address, ROOT, page="Docs/queues.md")
     assert "9 done, 3 released" in done.stderr

@@ -1,4 +1,4 @@
-"""Topics with records in a bucket: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
+"""Tiered storage: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
 import json
 import shutil
 import subprocess
@@ -37,7 +37,7 @@ from stores import PROGRAMS, RealStore
 
 @pytest.mark.parametrize("kind", PROGRAMS)
 @pytest.mark.release
-def test_records_go_to_a_real_store_and_come_back_after_kills_and_a_lost_folder(kind, make_tiered, tmp_path):
+def test_records_in_a_real_object_store_survive_crashes_and_log_directory_loss(kind, make_tiered, tmp_path):
     if not RealStore.program(kind):
         pytest.skip(f"{kind} is not installed: make install gets it with micromamba")
     store = RealStore(kind, tmp_path / "store")
@@ -60,7 +60,7 @@ def test_records_go_to_a_real_store_and_come_back_after_kills_and_a_lost_folder(
         store.close()
 
 
-def test_offsets_times_and_metrics_are_those_of_kafka(node, store):
+def test_offsets_timestamps_and_metrics_match_kafka(node, store):
     create(node, "t")
     assert [until(lambda: [offset(node, "t", -4)] == [0]), offset(node, "t", -5), offset(node, "t", -6)] == [True, -1, 0]
     first = int(time.time() * 1000) - 60_000
@@ -75,19 +75,19 @@ def test_offsets_times_and_metrics_are_those_of_kafka(node, store):
     readers = [reader(node, "t") for _ in range(5)]
     assert [numbers(one) for one in readers] == [list(range(1000))] * 5
     size = sum(len(store.objects[name]) for name in store.names("/log/"))
-    # Each piece has come once.
+    # Each chunk was downloaded only once.
     assert metric(node, 'kafka_server_brokertopicmetrics_remotefetchbytes_total{topic="t"}', "/metrics/kafka") == size
     until(lambda: metric(node, "kafka_server_brokertopicmetrics_remotelogsizebytes", "/metrics/kafka") == size)
     node.stop()
     assert subprocess.run([BINARY, "log", "verify", node.folder], capture_output=True).returncode == 0
 
 
-def test_readers_of_committed_records_and_share_groups_read_from_the_bucket(node):
+def test_read_committed_consumers_and_share_groups_read_from_the_bucket(node):
     create(node, "t")
     producers = [Producer({"bootstrap.servers": node.address, "transactional.id": name, "batch.num.messages": 10}) for name in "ab"]
     for producer in producers:
         producer.init_transactions(60)
-    # One transaction spans many objects, and is aborted after the other's.
+    # One transaction spans many objects and is aborted after the other producer's transactions have ended.
     producers[1].begin_transaction()
     for turn in range(6):
         producers[0].begin_transaction()
@@ -110,7 +110,7 @@ def test_readers_of_committed_records_and_share_groups_read_from_the_bucket(node
     consumer.close()
 
 
-def test_deleted_records_retention_and_the_switches_empty_the_bucket(node, store):
+def test_delete_records_retention_and_disabling_tiering_remove_objects(node, store):
     create(node, "t")
     send(node, "t", range(1000))
     leave_disk(node, "t")
@@ -143,7 +143,7 @@ def test_deleted_records_retention_and_the_switches_empty_the_bucket(node, store
     until(lambda: offset(node, "t", -2) == 1400 and not store.names(".log") and not store.names("/facts/"))
 
 
-def test_a_deleted_topic_comes_back_without_its_deleted_records(node, store):
+def test_deleted_topic_is_restored_without_its_deleted_records(node, store):
     create(node, "t", "-p", "2")
     send(node, "t", range(500))
     leave_disk(node, "t")
@@ -164,7 +164,7 @@ def test_a_deleted_topic_comes_back_without_its_deleted_records(node, store):
     assert read(node, "old") == list(range(55, 700)) and read(node, "t") == []
 
 
-def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, make_tiered):
+def test_lost_cluster_is_restored_with_its_settings_and_offsets(node, store, make_tiered):
     create(node, "t")
     martlet(node, "topic", "create", "plain", "-p", "3", "-c", "retention.ms=12345678")
     martlet(node, "queue", "create", "jobs")
@@ -178,7 +178,7 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, ma
     worker.close()
     leave_disk(node, "t")
     until(lambda: offset(node, "queue.jobs", -5) == 29)
-    # Records that the bucket never gets, and a group that has read them.
+    # Set up records that are never uploaded, and a group that has consumed some of them.
     store.fault = lambda method, name: (507, "Full") if method == "PUT" and "/facts/" in name else None
     for group, position in [("early", 7), ("late", 35)]:
         consumer = Consumer({"bootstrap.servers": node.address, "group.id": group})
@@ -212,17 +212,18 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, ma
     assert "owns the bucket already" in martlet(node, "cluster", "restore", "-y", check=False).stderr
 
 
-def test_a_reader_of_much_leaves_few_pieces_in_the_cache(make_tiered, store):
+def test_large_sequential_read_leaves_few_chunks_in_the_cache(make_tiered, store):
     node = make_tiered(store, "martlet.remote.cache.bytes=800000")
     create(node, "t")
     send(node, "t", range(3000))
     leave_disk(node, "t")
     assert read(node, "t") == list(range(3000))
-    # Of 630 kB: an eighth of the cache, and the pieces that were on their way with the last one.
+    # Of the 630 kB read, the cache keeps an eighth of its capacity, plus the chunks that were in flight with the last
+    # one.
     assert 0 < metric(node, "martlet_bucket_cache_bytes") < 250_000
 
 
-def test_a_fetch_of_many_partitions_in_the_bucket_holds_back_no_records_of_the_disk(make_tiered, store):
+def test_fetch_of_many_remote_partitions_does_not_delay_local_records(make_tiered, store):
     count = 250
     node = make_tiered(store)
     create(node, "wide", "-p", str(count))
@@ -249,7 +250,7 @@ def test_a_fetch_of_many_partitions_in_the_bucket_holds_back_no_records_of_the_d
     consumer.close()
 
 
-def test_a_replica_moves_to_another_log_directory_with_its_history(make_tiered, store, tmp_path):
+def test_replica_keeps_its_remote_records_when_moved_to_another_log_directory(make_tiered, store, tmp_path):
     folders = [tmp_path / "one" / name for name in ("data", "more")]
     node = make_tiered(store, f"log.dirs={folders[0]},{folders[1]}")
     create(node, "t")
@@ -265,7 +266,7 @@ def test_a_replica_moves_to_another_log_directory_with_its_history(make_tiered, 
     assert read(node, "t") == list(range(510))
 
 
-def test_three_nodes_lose_leaders_and_disks(make_node, store):
+def test_tiered_topics_survive_leader_and_disk_failures_on_three_nodes(make_node, store):
     controller = free_port()
     settings = dict(setting.split("=") for setting in store.settings + QUICK)
     settings |= {"controller.quorum.voters": f"1@127.0.0.1:{controller}", "broker.session.timeout.ms": 20_000}
@@ -276,7 +277,7 @@ def test_three_nodes_lose_leaders_and_disks(make_node, store):
     until(lambda: all(" broker started " in node.log.read_text() for node in nodes))
     until(lambda: martlet(first, "cluster", "health", check=False).returncode == 0)
     create(first, "t", "--replica-assignment", "2:3")
-    # The metadata log begins with this topic as one without objects.
+    # This topic first appears in the metadata log without tiered storage.
     martlet(first, "topic", "create", "single", "--replica-assignment", "3")
     martlet(first, "topic", "set", "single", "remote.storage.enable=true", "local.retention.ms=1", "-y")
 
@@ -290,7 +291,8 @@ def test_three_nodes_lose_leaders_and_disks(make_node, store):
     send(first, "single", range(300))
     until(lambda: [local_start(node) for node in nodes[1:]] == [600, 600] and local_start(nodes[2], "single") == 300)
 
-    # The new replica needs no bucket to join. The only replica of a partition waits for it.
+    # A new replica can join the ISR while the bucket is unavailable, but a partition's only replica must wait for the
+    # bucket.
     store.fault = lambda *_: "drop"
     nodes[2].kill()
     until(lambda: state().isrs == [2])

@@ -1,4 +1,7 @@
-"""A bucket that is away, slow, full or read-only, or has another clock or owner; and the ways in which a broker gets its key."""
+"""Tiered storage faults and credential sources.
+
+Covers a bucket that is unavailable, slow, full or read-only, has clock skew or belongs to another cluster.
+"""
 import datetime
 import json
 import shutil
@@ -31,7 +34,7 @@ from stores import KEY, SECRET, FaultyStore
 # ruff: noqa: F811
 
 
-def test_a_node_serves_what_it_has_while_the_bucket_is_away(node, store):
+def test_local_records_are_served_while_the_bucket_is_unavailable(node, store):
     fill(node)
     store.fault = lambda *_: "drop"
     restart(node, "kill")
@@ -49,7 +52,7 @@ def test_a_node_serves_what_it_has_while_the_bucket_is_away(node, store):
     until(lambda: "bucket" not in health(node))
 
 
-def test_retention_frees_the_disk_while_the_bucket_is_away(node, store):
+def test_retention_frees_disk_space_while_the_bucket_is_unavailable(node, store):
     fill(node)
     store.fault = lambda *_: "drop"
     send(node, "t", range(400, 1400))
@@ -63,7 +66,7 @@ def test_retention_frees_the_disk_while_the_bucket_is_away(node, store):
 @pytest.mark.parametrize(("refusal", "words"), [
     ((507, "XMinioStorageFull"), "the store is full"), ((403, "AccessDenied"), "s3:PutObject"),
                                                 ((503, "SlowDown"), "fewer requests")])
-def test_a_bucket_that_takes_nothing_is_still_read_and_the_copies_stay(node, store, refusal, words):
+def test_bucket_that_rejects_uploads_stays_readable_and_local_segments_are_kept(node, store, refusal, words):
     fill(node)
     store.fault = lambda method, _: refusal if method == "PUT" else None
     send(node, "t", range(400, 800))
@@ -75,14 +78,14 @@ def test_a_bucket_that_takes_nothing_is_still_read_and_the_copies_stay(node, sto
     assert read(node, "t") == list(range(800))
 
 
-def test_a_store_that_refuses_only_segments_is_named(node, store):
+def test_health_reports_a_store_that_rejects_only_segment_uploads(node, store):
     store.fault = lambda method, name: (413, "EntityTooLarge") if method == "PUT" and name.endswith(".log") else None
     create(node, "t")
     send(node, "t", range(400))
     until(lambda: "the store refuses a request" in health(node))
 
 
-def test_an_object_is_not_written_again_while_only_lists_fail(node, store):
+def test_object_is_not_uploaded_again_when_only_listing_fails(node, store):
     fill(node)
     refused = []
     store.fault = lambda _, name: None if name else refused.append(name) or (403, "AccessDenied")
@@ -95,7 +98,7 @@ def test_an_object_is_not_written_again_while_only_lists_fail(node, store):
     assert len(bases) == len(set(bases))
 
 
-def test_empty_pages_of_lists_and_a_new_default_of_the_brokers_hide_no_records(node, store):
+def test_empty_listing_pages_and_a_new_default_cleanup_policy_hide_no_records(node, store):
     store.has_versions = True
     fill(node)
     martlet(node, "cluster", "set", "log.cleanup.policy=compact", "-y")
@@ -103,14 +106,14 @@ def test_empty_pages_of_lists_and_a_new_default_of_the_brokers_hide_no_records(n
     assert read(node, "t") == list(range(400))
 
 
-def test_an_object_without_its_facts_is_reported(node, store):
+def test_segment_without_its_metadata_object_is_reported(node, store):
     fill(node)
     del store.objects[store.names("/facts/")[0]]
     done = martlet(node, "consume", "t", "--offset", "start", "-e", check=False)
     assert done.returncode != 0 and not done.stdout and "its facts are missing" in node.log.read_text()
 
 
-def test_a_quota_that_is_lifted_holds_nothing_back(node, store):
+def test_removing_a_quota_unblocks_throttled_transfers(node, store):
     keys = [f"remote.log.manager.{kind}.max.bytes.per.second" for kind in ("copy", "fetch")]
     martlet(node, "cluster", "set", *(f"{name}=1" for name in keys))
     create(node, "t")
@@ -124,7 +127,7 @@ def test_a_quota_that_is_lifted_holds_nothing_back(node, store):
     assert numbers(waiting) == list(range(400))
 
 
-def test_a_slow_bucket_delays_nobody_else(node, store):
+def test_slow_bucket_does_not_delay_local_reads(node, store):
     fill(node)
     asked, released = threading.Event(), threading.Event()
 
@@ -136,7 +139,7 @@ def test_a_slow_bucket_delays_nobody_else(node, store):
     waiting = reader(node, "t", "-c", "400", "-X", "fetch.wait.max.ms=10")
     assert asked.wait(120)
     try:
-        # One fetch has the cold partition and the warm one.
+        # A single fetch covers both the remote partition and the local one.
         martlet(node, "topic", "create", "warm")
         send(node, "warm", range(100))
         done = martlet(node, "consume", "t", "warm", "--offset", "start", "-n", "100", "-f", "%t\\n")
@@ -146,7 +149,7 @@ def test_a_slow_bucket_delays_nobody_else(node, store):
     assert numbers(waiting) == list(range(400))
 
 
-def test_requests_get_the_time_of_a_store_with_another_clock(store, make_tiered):
+def test_requests_compensate_for_object_store_clock_skew(store, make_tiered):
     store.clock = 7200
     node = make_tiered(store)
     fill(node)
@@ -155,7 +158,7 @@ def test_requests_get_the_time_of_a_store_with_another_clock(store, make_tiered)
     assert "the clocks of the store and of this machine differ" in node.log.read_text()
 
 
-def test_an_expired_key_is_read_again_from_the_shared_file(store, make_tiered, tmp_path, monkeypatch):
+def test_expired_credentials_are_reloaded_from_the_shared_credentials_file(store, make_tiered, tmp_path, monkeypatch):
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     monkeypatch.setenv("AWS_PROFILE", "brokers")
     node = make_tiered(store)
@@ -178,7 +181,7 @@ def test_an_expired_key_is_read_again_from_the_shared_file(store, make_tiered, t
 
 
 @pytest.mark.parametrize("source", ["identity", "container", "instance"])
-def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_path, monkeypatch):
+def test_temporary_credentials_are_fetched_and_refreshed(source, store, make_tiered, tmp_path, monkeypatch):
     given = []
 
     def issue(is_allowed, form):
@@ -210,7 +213,7 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
     assert read(node, "t") == list(range(100)) and source in node.log.read_text().split("found a key")[1].splitlines()[0]
 
 
-def test_a_hanging_credential_source_blocks_nothing_while_the_key_is_valid(store, make_tiered, monkeypatch):
+def test_hanging_credential_source_blocks_nothing_while_credentials_are_valid(store, make_tiered, monkeypatch):
     asked, finished = [], threading.Event()
 
     def issue(*_):
@@ -247,7 +250,7 @@ def test_a_request_for_encrypted_uploads_is_refused():
     assert done.returncode != 0 and "could weaken security" in done.stderr
 
 
-def test_a_store_with_a_certificate_of_its_own(make_tiered, tmp_path):
+def test_store_with_a_self_signed_certificate(make_tiered, tmp_path):
     files = (tmp_path / "store.pem", tmp_path / "store.key")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-out", files[0],
                     "-keyout", files[1], "-subj", "/CN=store", "-addext", "subjectAltName=IP:127.0.0.1"], check=True,
@@ -264,7 +267,7 @@ def test_a_store_with_a_certificate_of_its_own(make_tiered, tmp_path):
         store.close()
 
 
-def test_a_wrong_bucket_costs_no_records(node, store):
+def test_wrong_bucket_or_prefix_loses_no_records(node, store):
     fill(node)
     good = list(node.settings)
     for setting, words in [("rsm.config.storage.s3.bucket.name=other", "there is no such bucket"),
@@ -278,14 +281,14 @@ def test_a_wrong_bucket_costs_no_records(node, store):
     assert read(node, "t") == list(range(400))
 
 
-def test_a_copy_of_the_cluster_leaves_the_bucket_alone(node, store, make_tiered, tmp_path):
+def test_cloned_cluster_does_not_modify_the_bucket(node, store, make_tiered, tmp_path):
     fill(node)
     node.stop()
     shutil.copytree(node.folder, tmp_path / "copy/data")
     node.start()
     owner = store.names("owner")[0]
     seen = set()
-    # The copy may know the next word, too.
+    # Wait for two rotations, because the clone may also know the next owner token.
     until(lambda: seen.add(store.objects[owner]) or len(seen) >= 3)
     copy = make_tiered(store, "martlet.remote.purge.delay.ms=0", folder="copy")
     assert read(copy, "t") == list(range(400))
@@ -312,17 +315,17 @@ def test_missing_and_damaged_objects_are_reported_and_never_skipped(node, store)
     until(lambda: "neither" not in health(node))
 
 
-def test_quotas_slow_uploads_and_reads_down(store, make_tiered):
+def test_quotas_throttle_uploads_and_remote_reads(store, make_tiered):
     node = make_tiered(store, *(f"remote.log.manager.{kind}.max.bytes.per.second=60000" for kind in ("copy", "fetch")))
     began = time.monotonic()
     fill(node, 1000)
     uploaded, size = time.monotonic(), sum(len(store.objects[name]) for name in store.names(".log"))
     assert read(node, "t") == list(range(1000))
-    # The last object and the last piece are paid for afterwards.
+    # The last object and the last chunk are charged to the quota only after they are transferred.
     assert uploaded - began >= (size - 30_000) / 60_000 and time.monotonic() - uploaded >= (size - 8000) / 60_000
 
 
-def test_mistakes_in_the_settings_say_what_is_expected(broker):
+def test_invalid_tiering_settings_explain_the_expected_values(broker):
     refused = martlet(broker, "topic", "create", "t", "-c", "remote.storage.enable=true", check=False)
     assert "remote.log.storage.system.enable=true on all nodes" in refused.stderr
     assert "it has no bucket" in martlet(broker, "topic", "restore", check=False).stderr

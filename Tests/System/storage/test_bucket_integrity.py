@@ -1,4 +1,8 @@
-"""Wrong listings, lost objects, damaged batches and misconfigured brokers neither delete records nor end the backup unnoticed."""
+"""Integrity of tiered storage.
+
+Incorrect listings, lost objects, corrupt batches and misconfigured brokers must not delete records or silently stop the
+backup.
+"""
 import time
 
 import pytest
@@ -12,7 +16,7 @@ from share_groups import martlet
 
 
 def start_three(make_node, store, **first_node):
-    """Node 3 is the controller."""
+    """Starts three nodes, with node 3 as the controller."""
     controller = free_port()
     settings = dict(setting.split("=") for setting in store.settings + QUICK)
     settings["controller.quorum.voters"] = f"3@127.0.0.1:{controller}"
@@ -27,7 +31,7 @@ def is_healthy(node):
     return martlet(node, "cluster", "health", check=False).returncode == 0
 
 
-def test_objects_that_were_missing_from_listings_come_back(node, store):
+def test_objects_temporarily_missing_from_listings_are_readable_again(node, store):
     fill(node)
     hidden = store.remove(store.names(".log"))
     restart(node)
@@ -37,7 +41,7 @@ def test_objects_that_were_missing_from_listings_come_back(node, store):
     assert read(node, "t") == list(range(400)) and store.names(".log") == sorted(hidden)
 
 
-def test_retention_passes_a_lost_object(node, store):
+def test_retention_continues_past_a_lost_object(node, store):
     fill(node)
     store.remove(store.names(".log")[:1])
     restart(node)
@@ -46,7 +50,7 @@ def test_retention_passes_a_lost_object(node, store):
 
 
 @pytest.mark.parametrize("lost", [".log", "/facts/"])
-def test_a_lost_object_is_uploaded_again_before_its_local_copy_goes(node, store, lost):
+def test_lost_object_is_uploaded_again_before_its_local_segment_is_deleted(node, store, lost):
     create(node, "t")
     martlet(node, "topic", "unset", "t", "local.retention.ms")
     send(node, "t", range(400))
@@ -59,7 +63,7 @@ def test_a_lost_object_is_uploaded_again_before_its_local_copy_goes(node, store,
 
 
 @pytest.mark.parametrize("damage", ["base offset", "cut"])
-def test_damage_that_no_checksum_covers_is_an_error(node, store, damage):
+def test_corruption_not_covered_by_a_checksum_is_an_error(node, store, damage):
     fill(node)
     name = store.names(".log")[1]
     content = bytearray(store.objects[name])
@@ -92,13 +96,13 @@ def test_an_upload_that_the_store_drops_is_reported(node, store):
     assert is_healthy(node)
 
 
-def test_the_greatest_timestamp_is_found_after_a_deletion_inside_an_object(node):
+def test_max_timestamp_is_found_after_delete_records_within_an_object(node):
     now = int(time.time() * 1000)
     create(node, "t")
     send(node, "t", range(10), now - 1000)
     send(node, "t", range(10, 300), now - 60_000)
     leave_disk(node, "t")
-    # As on disk, a deleted record counts until its piece is gone.
+    # As with local storage, a deleted record's timestamp is still considered until its whole chunk is deleted.
     for start, expected in [(10, [9, 299]), (100, [299])]:
         martlet(node, "topic", "delete-records", "t", "--offset", str(start), "--execute")
         assert offset(node, "t", -3) in expected
@@ -113,7 +117,7 @@ def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, mis
     until(lambda: "broker 1 has a problem with the bucket" in health(two))
 
 
-def test_uploads_pass_a_damaged_batch_and_another_leader_supplies_it(make_node, store):
+def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, store):
     one, two, _ = start_three(make_node, store)
     martlet(one, "topic", "create", "t", "--replica-assignment", "1:2", "-c", "internal.segment.bytes=30000")
     send(one, "t", range(400))
@@ -127,7 +131,7 @@ def test_uploads_pass_a_damaged_batch_and_another_leader_supplies_it(make_node, 
     assert read(two, "t") == list(range(400))
 
 
-def test_an_unclean_leader_continues_behind_the_bucket(make_node, store):
+def test_unclean_leader_continues_from_the_remote_end_offset(make_node, store):
     one, two, three = start_three(make_node, store)
     create(three, "t", "--replica-assignment", "1:2", "-c", "unclean.leader.election.enable=true")
     send(one, "t", range(100))

@@ -1,4 +1,4 @@
-"""A restore keeps what it restores, can be repeated, locks the former cluster out, and never mixes two histories."""
+"""A restore retains the restored records, can be retried, fences the old cluster, and never mixes two histories."""
 import json
 import re
 import shutil
@@ -21,7 +21,7 @@ AUTHORIZER = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.Standa
 DAY = 86_400_000
 
 
-def lose(node, store):
+def kill_after_backup(node, store):
     until(lambda: store.names("/topics/") and store.names("/cluster/"))
     node.kill()
 
@@ -30,11 +30,11 @@ def restore(node, *options, check=True):
     return martlet(node, "cluster", "restore", "-y", *options, check=check)
 
 
-def owner(store):
+def owner_token(store):
     return store.objects[store.names("/owner")[0]]
 
 
-def own_settings(node, topic):
+def topic_overrides(node, topic):
     admin = AdminClient({"bootstrap.servers": node.address})
     [entries] = [future.result(60) for future in admin.describe_configs([ConfigResource("topic", topic)]).values()]
     return {name: entry.value for name, entry in entries.items() if entry.source == 1}
@@ -66,21 +66,21 @@ def test_a_restore_keeps_old_records(make_tiered, store, saved, expected):
     create(lost, "t")
     send(lost, "t", range(300), int(time.time() * 1000) - 30 * DAY - 1000)
     leave_disk(lost, "t")
-    lose(lost, store)
+    kill_after_backup(lost, store)
     [name] = store.names("/topics/")
     description = json.loads(store.objects[name])
     assert description["inherited"]["retention.ms"] == "-1"
-    # With a finite retention, this is a restore a month after the loss.
+    # With finite retention, this simulates a restore one month after the cluster was lost.
     description["inherited"]["retention.ms"] = saved
     store.put({name: json.dumps(description).encode()})
     new = make_tiered(store, "log.retention.bytes=1", "log.cleanup.policy=compact", folder="two")
     assert ("Retention changes" in restore(new).stdout) == (saved != expected)
     send(new, "t", range(300, 400))
     leave_disk(new, "t")
-    assert read(new, "t") == list(range(400)) and own_settings(new, "t")["retention.ms"] == expected
+    assert read(new, "t") == list(range(400)) and topic_overrides(new, "t")["retention.ms"] == expected
 
 
-def test_a_bucket_of_the_last_release_is_restored_whole(make_tiered, store, tmp_path):
+def test_bucket_written_by_the_previous_release_is_fully_restored(make_tiered, store, tmp_path):
     subprocess.run(["tar", "-xf", SUPPORT / "released" / "bucket.tar.zst", "-C", tmp_path], check=True)
     root = tmp_path / "bucket"
     store.put({str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()})
@@ -91,7 +91,7 @@ def test_a_bucket_of_the_last_release_is_restored_whole(make_tiered, store, tmp_
     assert read(node, "t") == list(range(500)) and group_offset(node) == 250
 
 
-def test_a_restore_checks_first_and_can_be_repeated(make_tiered, store):
+def test_restore_validates_first_and_can_be_retried(make_tiered, store):
     lost = make_tiered(store, *AUTHORIZER)
     fill(lost)
     group_offset(lost, 250)
@@ -99,28 +99,28 @@ def test_a_restore_checks_first_and_can_be_repeated(make_tiered, store):
     for future in admin.create_acls([AclBinding("TOPIC", "t", "LITERAL", "User:alice", "*", "READ", "ALLOW")]).values():
         future.result(60)
     until(lambda: store.contains("/cluster/", "alice") and store.contains("/offsets/", "billing"))
-    lose(lost, store)
+    kill_after_backup(lost, store)
     new = make_tiered(store, folder="two")
-    token = owner(store)
+    token = owner_token(store)
     martlet(new, "topic", "create", "t")
     refused = restore(new, check=False).stderr
-    assert "topic t: the name is taken" in refused and "the access rules" in refused and owner(store) == token
+    assert "topic t: the name is taken" in refused and "the access rules" in refused and owner_token(store) == token
     assert "nothing to keep" in restore(new, "--keep-local", check=False).stderr
     martlet(new, "topic", "delete", "t", "-y")
     new.stop()
     new = make_tiered(store, *AUTHORIZER, folder="two")
     store.fault = lambda method, _: (403, "AccessDenied") if method == "PUT" else None
-    assert restore(new, "--timeout", "3s", check=False).returncode != 0 and owner(store) == token
+    assert restore(new, "--timeout", "3s", check=False).returncode != 0 and owner_token(store) == token
     store.fault = lambda *_: None
     restore(new)
     assert read(new, "t") == list(range(400)) and group_offset(new) == 250 and "alice" in martlet(new, "acl", "list").stdout
 
 
-def test_force_passes_a_refused_topic_and_the_plan_names_holes(node, store, make_tiered):
+def test_force_skips_a_conflicting_topic_and_the_plan_lists_offset_gaps(node, store, make_tiered):
     create(node, "a")
     fill(node)
     until(lambda: len(store.names("/topics/")) == 2)
-    lose(node, store)
+    kill_after_backup(node, store)
     [name] = store.remove(store.names(".log")[1:2])
     base, end = map(int, name.split("/")[-1].split("-")[:2])
     new = make_tiered(store, folder="two")
@@ -130,7 +130,7 @@ def test_force_passes_a_refused_topic_and_the_plan_names_holes(node, store, make
     assert done.returncode != 0 and "topic a" in done.stderr and read(new, "t", "-o", str(end)) == list(range(end, 400))
 
 
-def test_offsets_of_a_deleted_topic_do_not_return(node, store, make_tiered):
+def test_offsets_of_a_deleted_topic_are_not_restored(node, store, make_tiered):
     fill(node)
     group_offset(node, 250)
     until(lambda: store.contains("/offsets/", "billing"))
@@ -139,25 +139,25 @@ def test_offsets_of_a_deleted_topic_do_not_return(node, store, make_tiered):
     fill(node)
     until(lambda: not store.contains("/offsets/", "billing") and len(store.names("/topics/")) == 2)
     until(lambda: store.contains("/topics/", "deleted"))
-    lose(node, store)
+    kill_after_backup(node, store)
     store.put(outdated)
     new = make_tiered(store, folder="two")
     restore(new)
     assert group_offset(new) < 0 and read(new, "t") == list(range(400))
 
 
-def test_a_drill_changes_nothing_and_a_restore_locks_the_former_cluster_out(make_tiered, store):
+def test_read_only_restore_changes_nothing_and_full_restore_fences_the_old_cluster(make_tiered, store):
     original = make_tiered(store, HOURLY)
     create(original, "t")
     upload_sealed(original, range(400))
     until(lambda: store.names("/topics/") and store.names("/cluster/"))
-    token = owner(store)
+    token = owner_token(store)
     drill = make_tiered(store, folder="drill")
     restore(drill, "--read-only")
     assert read(drill, "t")[:250] == list(range(250))
     send(drill, "t", range(9000, 9400))
     upload_sealed(original, range(400, 800))
-    assert "--read-only" in restore(drill, check=False).stderr and owner(store) == token
+    assert "--read-only" in restore(drill, check=False).stderr and owner_token(store) == token
     original.kill()
     new = make_tiered(store, HOURLY, folder="two")
     restore(new)
@@ -168,7 +168,7 @@ def test_a_drill_changes_nothing_and_a_restore_locks_the_former_cluster_out(make
 
 
 @pytest.mark.parametrize("is_running", [False, True])
-def test_the_records_of_a_copy_never_mix_with_the_original(make_tiered, store, tmp_path, is_running):
+def test_records_of_a_cloned_cluster_never_mix_with_the_original(make_tiered, store, tmp_path, is_running):
     original = make_tiered(store, HOURLY)
     create(original, "t")
     upload_sealed(original, range(300))
@@ -182,7 +182,7 @@ def test_the_records_of_a_copy_never_mix_with_the_original(make_tiered, store, t
     restart(original)
     assert read(original, "t") == list(range(1200))
     until(lambda: "from a copy of this cluster" in health(original))
-    lose(original, store)
+    kill_after_backup(original, store)
     first, second = make_tiered(store, folder="first"), make_tiered(store, folder="second")
     other = re.search(r"--history (\w+)", restore(first, "--read-only").stdout)[1]
     restore(second, "--read-only", "--history", other)
@@ -190,13 +190,13 @@ def test_the_records_of_a_copy_never_mix_with_the_original(make_tiered, store, t
     assert read(second, "t")[:500] == [*range(200, 300), *range(9000, 9400)]
 
 
-def test_a_cluster_that_returns_to_a_snapshot_keeps_its_own_history(node, store, make_tiered, tmp_path):
+def test_cluster_rolled_back_to_a_disk_snapshot_keeps_its_own_history(node, store, make_tiered, tmp_path):
     fill(node, 300)
     snapshot(node, tmp_path, is_running=False)
     send(node, "t", range(9000, 9600))
     leave_disk(node, "t")
     tokens = set()
-    until(lambda: tokens.add(owner(store)) or len(tokens) >= 3)
+    until(lambda: tokens.add(owner_token(store)) or len(tokens) >= 3)
     node.kill()
     copy = make_tiered(store, folder="copy")
     assert "disk snapshot" in restore(copy, check=False).stderr
@@ -207,13 +207,13 @@ def test_a_cluster_that_returns_to_a_snapshot_keeps_its_own_history(node, store,
     assert read(copy, "t") == list(range(1000))
 
 
-def test_a_topic_that_is_deleted_at_once_comes_back_whole(make_tiered, store):
+def test_topic_deleted_right_after_produce_is_fully_restored(make_tiered, store):
     node = make_tiered(store, HOURLY)
     create(node, "t")
     send(node, "t", range(50))
     martlet(node, "topic", "delete", "t", "-y")
     martlet(node, "topic", "restore", "t", "-y")
     assert read(node, "t") == list(range(50))
-    options = [word for pair in own_settings(node, "t").items() for word in ("-c", "=".join(pair))]
+    options = [word for pair in topic_overrides(node, "t").items() for word in ("-c", "=".join(pair))]
     martlet(node, "topic", "create", "alike", *options)
     assert read(node, "alike") == []

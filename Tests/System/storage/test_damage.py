@@ -1,4 +1,4 @@
-"""A log that is damaged below what was synced: it is quarantined, everybody sees that, and repair brings it back."""
+"""A log that is corrupt below its recovery point is quarantined, reported everywhere, and restored by `log repair`."""
 import json
 
 import pytest
@@ -38,7 +38,7 @@ def recovery_points(broker):
     return path.read_text().splitlines() if path.exists() else []
 
 
-def flip(path, position):
+def flip_bit(path, position):
     with open(path, "r+b") as file:
         file.seek(position)
         byte = file.read(1)
@@ -46,8 +46,8 @@ def flip(path, position):
         file.write(bytes([byte[0] ^ 1]))
 
 
-def test_a_damaged_log_is_seen_by_all_and_repaired(make_broker):
-    # Every record is synced before it is acknowledged, and the recovery point follows at once.
+def test_corrupt_log_is_reported_and_repaired(make_broker):
+    # Every record is fsynced before it is acknowledged, and the recovery point is checkpointed right after.
     broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")
     names = [f"t{number:02}" for number in range(TOPICS)]
     admin = AdminClient({"bootstrap.servers": broker.address})
@@ -58,7 +58,7 @@ def test_a_damaged_log_is_seen_by_all_and_repaired(make_broker):
     until(lambda: all(f"{name} 0 3" in recovery_points(broker) for name in names))
     broker.kill()
     for name in names[1:]:
-        flip(broker.folder / f"{name}-0" / f"{0:020}.log", 100)
+        flip_bit(broker.folder / f"{name}-0" / f"{0:020}.log", 100)
     broker.start()
     until(lambda: leader(broker.address, names[-1]) == -1)
     health = martlet("cluster", "health", "-b", broker.address)
@@ -79,14 +79,14 @@ def test_a_damaged_log_is_seen_by_all_and_repaired(make_broker):
     assert martlet("cluster", "health", "-b", broker.address).returncode == 0
 
 
-def test_a_quarantined_log_goes_with_its_topic(make_broker):
+def test_quarantined_log_is_deleted_with_its_topic(make_broker):
     broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(timeout=30)
     fill(broker.address, "t", 3)
     until(lambda: "t 0 3" in recovery_points(broker))
     broker.kill()
-    flip(broker.folder / "t-0" / f"{0:020}.log", 100)
+    flip_bit(broker.folder / "t-0" / f"{0:020}.log", 100)
     broker.start()
     until(lambda: leader(broker.address, "t") == -1)
     admin.delete_topics(["t"])["t"].result(timeout=30)
@@ -100,7 +100,7 @@ def test_a_quarantined_log_goes_with_its_topic(make_broker):
     assert "missing" not in broker.log.read_text()
 
 
-def test_damage_in_a_sealed_segment_is_no_end_after_a_kill(make_broker):
+def test_corrupt_sealed_segment_is_not_truncated_after_a_crash(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1, config={"internal.segment.bytes": "2000"})])["t"].result(timeout=30)
@@ -108,17 +108,17 @@ def test_damage_in_a_sealed_segment_is_no_end_after_a_kill(make_broker):
     folder = broker.folder / "t-0"
     segments = sorted(folder.glob("*.log"))
     assert len(segments) > 3
-    # What was rolled is synced, and known to be, before long.
+    # Rolled segments are soon fsynced and covered by the recovery point checkpoint.
     until(lambda: f"t 0 {int(segments[-1].stem)}" in recovery_points(broker))
     broker.kill()
-    flip(segments[-2], 100)
+    flip_bit(segments[-2], 100)
     broker.start()
     until(lambda: leader(broker.address, "t") == -1)
     assert sorted(folder.glob("*.log")) == segments
     assert "offset" in next(line for line in broker.log.read_text().splitlines() if "quarantined" in line)
 
 
-def test_a_consumer_ends_at_a_damaged_batch_and_says_why(make_broker):
+def test_consumer_exits_with_an_error_at_a_corrupt_batch(make_broker):
     broker = make_broker()
     martlet("topic", "create", "t", "-p", "1", "-c", "segment.bytes=1048576", "-b", broker.address)
     producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 0})
@@ -126,9 +126,9 @@ def test_a_consumer_ends_at_a_damaged_batch_and_says_why(make_broker):
         producer.produce("t", b"v" * 400_000)
         producer.flush(30)
     broker.stop()
-    # The second batch of a sealed segment.
+    # Corrupt the second batch of a sealed segment.
     log = broker.folder / "t-0" / f"{0:020}.log"
-    flip(log, log.stat().st_size // 2 + 300)
+    flip_bit(log, log.stat().st_size // 2 + 300)
     broker.start()
     done = martlet("consume", "t", "-e", "-b", broker.address)
     assert done.returncode == 1 and len(done.stdout.splitlines()) == 1
@@ -142,7 +142,7 @@ CHECKPOINTS = [
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
-def test_a_node_starts_without_checkpoints_that_cannot_be_read(make_broker, end):
+def test_node_starts_despite_unreadable_checkpoint_files(make_broker, end):
     broker = make_broker("replica.high.watermark.checkpoint.interval.ms=50")
     admin = AdminClient({"bootstrap.servers": broker.address})
     for made in admin.create_topics([NewTopic("t", 1, 1), NewTopic("u", 1, 1)]).values():
@@ -168,7 +168,7 @@ def test_a_node_starts_without_checkpoints_that_cannot_be_read(make_broker, end)
     assert broker.log.read_text().count("a checkpoint cannot be read") == len(CHECKPOINTS)
 
 
-def test_records_that_are_lost_with_the_recovery_points_are_named(make_broker):
+def test_lost_records_are_reported_even_if_recovery_points_are_also_lost(make_broker):
     broker = make_broker("replica.high.watermark.checkpoint.interval.ms=50")
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)

@@ -1,4 +1,4 @@
-"""Every file of a data folder, read by the program and by a reader that was written from Docs/data-files.md alone."""
+"""Reads every file in a log directory with both `martlet` and a reference reader based only on Docs/data-files.md."""
 import base64
 import concurrent.futures
 import json
@@ -25,10 +25,10 @@ OFFSETS = "__consumer_offsets"
 METADATA_INTERVAL = 4096
 
 
-# What `martlet offsets --segment FILE --records -o json` has to say, told from what the reader found.
+# Expected output of `martlet offsets --segment FILE --records -o json`, derived from the reference reader.
 
 def content(name, data):
-    """Text under its name, other bytes under one that says so."""
+    """Returns UTF-8 data under the key `name`, and other bytes Base64-encoded under `name` + "Base64"."""
     if data is None:
         return {name: None}
     try:
@@ -45,7 +45,7 @@ def none_if_minus_one(number):
     return None if number == -1 else number
 
 
-def lines_of_log(batches):
+def expected_log_lines(batches):
     for batch in batches:
         yield {
             "baseOffset": batch.base_offset, "lastOffset": batch.last_offset, "count": batch.count,
@@ -68,7 +68,7 @@ def lines_of_log(batches):
             yield line
 
 
-def line_of_producer(producer):
+def expected_producer_line(producer):
     line = {"producerId": producer.producer, "producerEpoch": producer.epoch,
             "coordinatorEpoch": producer.coordinator_epoch,
             "currentTxnFirstOffset": none_if_minus_one(producer.transaction_offset),
@@ -79,9 +79,9 @@ def line_of_producer(producer):
     return line
 
 
-def lines_of(kind, content):
+def expected_lines(kind, content):
     if kind == "log":
-        return list(lines_of_log(content))
+        return list(expected_log_lines(content))
     if kind == "index":
         return [{"offset": offset, "position": position} for offset, position in content]
     if kind == "timeindex":
@@ -89,23 +89,23 @@ def lines_of(kind, content):
     if kind == "txnindex":
         return [{"version": 0, "producerId": entry.producer, "firstOffset": entry.first_offset,
                  "lastOffset": entry.marker_offset, "lastStableOffset": entry.last_stable_offset} for entry in content]
-    return [line_of_producer(producer) for producer in content]
+    return [expected_producer_line(producer) for producer in content]
 
 
-def lines_of_martlet(path):
+def dumped_lines(path):
     done = subprocess.run([BINARY, "offsets", "--segment", path, "--records", "-o", "json"], capture_output=True)
     assert done.returncode == 0 and done.stderr == b"", (path, done.stderr)
     lines = [json.loads(line) for line in done.stdout.splitlines()]
     for line in lines:
         if "keySize" in line:
             line["time"] = line.pop("CreateTime" if "CreateTime" in line else "LogAppendTime")
-            # What the cluster's own records say is compared with Kafka's words, in test_kafka_folders.py.
+            # Decoded internal records are compared with Kafka's output in test_kafka_folders.py.
             line.pop("decoded", None)
     return lines
 
 
 def undeleted(path, scratch):
-    """The file under the name that it had; the program wants an index to lie beside its log."""
+    """Returns the file under its name before deletion, because `martlet` expects an index next to its log file."""
     if path.suffix != ".deleted":
         return path
     copies = scratch / "undeleted" / path.parent.name
@@ -117,7 +117,10 @@ def undeleted(path, scratch):
 
 
 def compare_every_file(folder, scratch):
-    """Reads each file below the folder twice; gives how often there was each kind, and what the reader says of each."""
+    """Reads each file under `folder` with both readers.
+
+    Returns the number of files of each kind, and each file's contents according to the reference reader.
+    """
     counts, contents = {}, {}
     for path in sorted(path for path in folder.rglob("*") if not path.is_dir()):
         kind = data_files.kind_of(path.name)
@@ -128,17 +131,17 @@ def compare_every_file(folder, scratch):
         except Exception as error:
             raise AssertionError(f"the reader does not understand {path}") from error
         if kind in DUMPED:
-            ours, theirs = lines_of(kind, content), lines_of_martlet(undeleted(path, scratch))
+            ours, theirs = expected_lines(kind, content), dumped_lines(undeleted(path, scratch))
             for mine, other in zip(ours, theirs):
                 assert mine == other, path
             assert len(ours) == len(theirs), path
     return counts, contents
 
 
-# What has to hold of a folder by itself.
+# Invariants of a log directory.
 
 class Partition:
-    """A folder of segments."""
+    """A partition directory and its segments."""
 
     def __init__(self, folder, contents):
         self.folder = folder
@@ -150,7 +153,7 @@ class Partition:
         self.end = max([self.active] + [batch.last_offset + 1 for batch in self.batches])
 
     def is_gone(self, offset):
-        """Whether retention or compaction took the batch that had the offset."""
+        """Whether retention or compaction has removed the batch that contained the offset."""
         return not any(batch.base_offset <= offset <= batch.last_offset for batch in self.batches)
 
     def records(self):
@@ -158,7 +161,7 @@ class Partition:
                 if entry.offset >= self.begin}
 
     def of_kind(self, suffix):
-        """Number in the name to content."""
+        """Maps the base offset in the file name to the contents, for each file with this suffix."""
         return {data_files.base_of(name): content for name, content in self.files.items() if name.endswith(suffix)}
 
 
@@ -171,8 +174,8 @@ def check_segments(partition):
             assert not times or max(times) == batch.max_timestamp, batch
 
 
-def peaks_of(batches):
-    """For each batch the greatest timestamp so far and the last offset of the batch that had it first."""
+def running_max_timestamps(batches):
+    """Returns, per batch, the max timestamp so far and the last offset of the first batch with that timestamp."""
     peaks, peak = [], (-1, None)
     for batch in batches:
         if batch.max_timestamp > peak[0]:
@@ -182,13 +185,13 @@ def peaks_of(batches):
 
 
 def check_indexes(partition, interval=None):
-    """With an interval: every entry that is due is there, too."""
+    """Checks the index entries. Given an index interval, also checks that no expected entry is missing."""
     assert set(partition.of_kind(".index")) == set(partition.of_kind(".timeindex")) == set(partition.segments)
     for base, batches in partition.segments.items():
         index, time_index = partition.of_kind(".index")[base], partition.of_kind(".timeindex")[base]
         place = partition.folder.name, base
         at = {(batch.last_offset, batch.position): number for number, batch in enumerate(batches)}
-        peaks = peaks_of(batches)
+        peaks = running_max_timestamps(batches)
         assert all(entry in at for entry in index), place
         assert all(entry in peaks for entry in time_index), place
         for entry in index + [key for key in list(at)[-1:]]:
@@ -214,7 +217,10 @@ def check_epochs(partition):
 
 
 def check_producers(partition, alive_after):
-    """Each snapshot tells what the batches below it tell; who wrote nothing since a point in time may be forgotten."""
+    """Checks that each producer snapshot matches the batches before it.
+
+    Producers that have written nothing since `alive_after` may have expired.
+    """
     for offset, producers in partition.of_kind(".snapshot").items():
         place = partition.folder.name, offset
         told = {}
@@ -237,7 +243,7 @@ def check_producers(partition, alive_after):
         for producer in producers:
             known = told.pop(producer.producer, None)
             if known is None or known.last_offset < producer.last_offset:
-                # Its newest batch has gone since.
+                # The producer's latest batch has since been removed.
                 assert partition.is_gone(producer.last_offset), place
             else:
                 assert producer == known, place
@@ -245,7 +251,7 @@ def check_producers(partition, alive_after):
 
 
 def check_aborted(partition):
-    """Each abort marker is in the index of its segment, and the index has nothing else."""
+    """Checks that each segment's transaction index contains exactly that segment's abort markers."""
     open_since, aborted = {}, {base: [] for base in partition.segments}
     for base, batches in partition.segments.items():
         for batch in batches:
@@ -266,8 +272,8 @@ def check_aborted(partition):
             assert entry.first_offset == first or first is None and partition.is_gone(entry.first_offset), entry
 
 
-def shape_of(partition):
-    """First offset, end and digest, as an orderly stop notes them."""
+def inventory_entry(partition):
+    """Returns the first offset, end offset and digest, as recorded during a graceful shutdown."""
     digest = 0xcbf29ce484222325
     sizes = [(base, sum(batch.size for batch in batches)) for base, batches in partition.segments.items()]
     last = partition.segments[partition.active]
@@ -276,8 +282,8 @@ def shape_of(partition):
     return min(partition.segments), partition.end, digest
 
 
-def check_folder(folder, contents, interval=None, alive_after=0):
-    """Everything that has to hold after an orderly stop; gives the partitions by name and number."""
+def check_log_dir(folder, contents, interval=None, alive_after=0):
+    """Checks all invariants that hold after a graceful shutdown. Returns the partitions keyed by (topic, partition)."""
     checkpoint = {name: contents.get(folder / f"{name}-checkpoint", {}) for name in
                   ("recovery-point-offset", "replication-offset", "log-start-offset", "cleaner-offset")}
     ends, partitions = {}, {}
@@ -298,7 +304,7 @@ def check_folder(folder, contents, interval=None, alive_after=0):
     clean = contents[folder / ".kafka_cleanshutdown"]
     inventory = contents.get(folder / "log-inventory")
     assert inventory is None or inventory == {
-        key: (clean["brokerEpoch"], *shape_of(found)) for key, found in partitions.items() if key != metadata}
+        key: (clean["brokerEpoch"], *inventory_entry(found)) for key, found in partitions.items() if key != metadata}
     for name in "recovery-point-offset", "replication-offset":
         found = checkpoint[name]
         assert {**found, metadata: None} == {**ends, metadata: None}, name
@@ -309,16 +315,16 @@ def check_folder(folder, contents, interval=None, alive_after=0):
     return partitions
 
 
-# Folders.
+# Tests of complete log directories.
 
 @pytest.mark.release
-def test_files_of_kafka(tmp_path):
+def test_files_written_by_kafka_match_the_documented_format(tmp_path):
     folder = recorded.unpack("data-clean", tmp_path)
     counts, contents = compare_every_file(folder, tmp_path)
     assert counts["log"] > 90 and counts["snapshot"] > 90 and counts["txnindex"] == 10, counts
-    # The node forgets producers after 2147483647 ms, and it ran for some minutes only.
+    # The Kafka node expired producers after 2147483647 ms, and it ran for only a few minutes.
     formatted = contents[folder / f"{METADATA}-0" / "00000000000000000000-0000000000.checkpoint"][0].max_timestamp
-    partitions = check_folder(folder, contents, alive_after=formatted - 2147483647)
+    partitions = check_log_dir(folder, contents, alive_after=formatted - 2147483647)
     due = {}
     for line in (recorded.FOLDER / "expected.ndjson").read_text().splitlines():
         wanted = json.loads(line)
@@ -330,7 +336,7 @@ def test_files_of_kafka(tmp_path):
 
 
 @pytest.mark.release
-def test_indexes_of_transactions_are_made_anew(make_broker_on, tmp_path):
+def test_transaction_indexes_are_rebuilt(make_broker_on, tmp_path):
     folder = recorded.unpack("data-clean", tmp_path)
     taken = {path: path.read_bytes() for path in folder.glob("txn*/*.txnindex")}
     for path in [*taken, folder / ".kafka_cleanshutdown", folder / "recovery-point-offset-checkpoint"]:
@@ -338,7 +344,7 @@ def test_indexes_of_transactions_are_made_anew(make_broker_on, tmp_path):
     open_once(make_broker_on(folder, *KAFKA_SETTINGS))
     _, contents = compare_every_file(folder, tmp_path)
     made = {path: path.read_bytes() for path in folder.glob("txn*/*.txnindex")}
-    # Transactions that were open have more: their time is over, so that the coordinator aborts them at the start.
+    # Open transactions add entries: they have timed out, so the coordinator aborts them on startup.
     for path, content in taken.items():
         assert made.get(path, b"").startswith(content), path
     for partition in {path.parent for path in taken}:
@@ -372,7 +378,7 @@ SETTINGS = [f"log.index.interval.bytes={INTERVAL}", "log.cleaner.backoff.ms=100"
 
 
 class Load:
-    """Fills a broker; knows of each topic what was sent to its partition 0, in the order of the offsets."""
+    """Fills a broker and tracks the records sent to partition 0 of each topic, in offset order."""
 
     def __init__(self, broker):
         self.broker = broker
@@ -383,7 +389,7 @@ class Load:
             done.result()
 
     def send(self, topic, batches, **settings):
-        """Each batch is a list of key, value, headers and, if it is of interest, the timestamp."""
+        """Sends batches, each a list of (key, value, headers, timestamp). The timestamp is None if it is irrelevant."""
         failures = []
         producer = confluent_kafka.Producer({"bootstrap.servers": self.broker.address, "linger.ms": 50} | {
             name.replace("_", "."): value for name, value in settings.items()})
@@ -395,7 +401,7 @@ class Load:
             assert producer.flush(30) == 0 and not failures, failures
 
     def send_python(self, topic, batch, **settings):
-        """As above, by a client that frames snappy and takes every timestamp."""
+        """Like `send`, but with kafka-python, which uses framed Snappy and accepts any timestamp."""
         producer = kafka.KafkaProducer(bootstrap_servers=self.broker.address, batch_size=1_000_000, linger_ms=1000,
                                        **settings)
         sends = [producer.send(topic, value, key, headers, 0, timestamp) for key, value, headers, timestamp in batch]
@@ -434,9 +440,9 @@ class Load:
         self.send_python("no-time", [(b"k", b"v", [], -1), (b"k", b"w", [], -1)])
 
     def large(self):
-        """More than a block of any framing."""
-        chance = random.Random(7)
-        batch = [(b"k", chance.randbytes(30_000) + b"0123456789" * 7_000, [], None) for _ in range(2)]
+        """Sends batches larger than one block in every compression framing."""
+        rng = random.Random(7)
+        batch = [(b"k", rng.randbytes(30_000) + b"0123456789" * 7_000, [], None) for _ in range(2)]
         for codec in CODECS:
             self.send("large", [batch], compression_type=codec)
             self.send_python("large", batch, compression_type=codec.replace("none", "") or None)
@@ -446,7 +452,7 @@ class Load:
                           for m in range(0, count, 5)], **settings)
 
     def compacted(self, topic):
-        """Five rounds of the same keys, each cleaned before the next one, and keys that go as soon as they came."""
+        """Writes the same keys in five rounds, compacting after each, plus keys that are tombstoned immediately."""
         for codec in CODECS:
             batch = [(b"key-%d" % n, f"{codec} {n}".encode() * 9, [("codec", codec.encode())], None) for n in range(20)]
             now, key = int(time.time() * 1000), f"only in {codec}".encode()
@@ -457,11 +463,11 @@ class Load:
             until(lambda: self.is_cleaned(topic), what=f"{topic} is not cleaned")
 
     def numbers(self, topic, suffix):
-        """The numbers in the names of the files that are there now."""
+        """Returns the base offsets in the names of the topic's current files with this suffix."""
         return sorted(data_files.base_of(path.name) for path in (self.broker.folder / f"{topic}-0").glob(f"*.{suffix}"))
 
-    def is_shortened(self, topic):
-        """Whether all but the first segment are smaller than retention.bytes."""
+    def is_within_retention(self, topic):
+        """Whether the segments after the first total less than retention.bytes."""
         behind = [self.broker.folder / f"{topic}-0" / f"{base:020}.log" for base in self.logs(topic)[1:]]
         try:
             return sum(path.stat().st_size for path in behind) < int(TOPICS[topic]["retention.bytes"])
@@ -471,7 +477,7 @@ class Load:
     def logs(self, topic):
         return self.numbers(topic, "log")
 
-    def begins(self, topics):
+    def start_offsets(self, topics):
         earliest = confluent_kafka.admin.OffsetSpec.earliest()
         asked = {confluent_kafka.TopicPartition(topic, 0): earliest for topic in topics}
         return {partition.topic: done.result().offset for partition, done in self.admin.list_offsets(asked).items()}
@@ -494,7 +500,7 @@ def same_record(entry, sent):
 
 
 def served_records(broker, topic, begin):
-    """What a consumer gets, as the reader would say it."""
+    """Returns the records that a consumer receives, in the reference reader's representation."""
     return {offset: data_files.Record(offset, message.timestamp()[1], message.key(), message.value(),
                                       message.headers() or [])
             for offset, message in read_partition(broker, "read_uncommitted", topic, 0, begin).items()}
@@ -506,7 +512,7 @@ def check_compacted(partition, sent, cleaned, keeps_tombstones):
     for offset, entry in enumerate(sent):
         if offset >= cleaned or newest[entry[0]] == offset and (entry[1] is not None or keeps_tombstones):
             assert same_record(found.pop(offset), entry), (partition.folder.name, offset)
-    # Only a tombstone of the last round may be left.
+    # Only a tombstone from the last round may remain.
     assert all(sent[offset][1] is None and offset > cleaned - 25 for offset in found), (partition.folder.name, found)
     earlier = [batch for batch in partition.batches if batch.last_offset < cleaned]
     assert any(batch.count == 0 and batch.producer != -1 for batch in earlier)
@@ -515,7 +521,7 @@ def check_compacted(partition, sent, cleaned, keeps_tombstones):
         assert sum(batch.delete_horizon is not None for batch in earlier) == len(CODECS)
 
 
-def test_files_of_a_run_with_everything(make_broker, tmp_path):
+def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp_path):
     began = int(time.time() * 1000) - 3_600_000
     broker = make_broker(*SETTINGS)
     load = Load(broker)
@@ -539,19 +545,19 @@ def test_files_of_a_run_with_everything(make_broker, tmp_path):
     load.numbered("gone", 100)
     until(lambda: load.logs("gone")[1:] == load.numbers("gone", "snapshot"), what="no snapshots")
     load.admin.delete_topics(["gone"])["gone"].result()
-    until(lambda: load.is_shortened("retention-bytes"), what="the oldest segments stay")
+    until(lambda: load.is_within_retention("retention-bytes"), what="the oldest segments stay")
     until(lambda: load.logs("retention-ms") == [120], what="old records stay")
     cluster = load.admin.list_topics().cluster_id
     kept = [topic for topic in TOPICS if topic != "gone"]
     ids = load.admin.describe_topics(confluent_kafka.TopicCollection(kept))
-    served = {topic: served_records(broker, topic, begin) for topic, begin in load.begins(kept).items()}
+    served = {topic: served_records(broker, topic, begin) for topic, begin in load.start_offsets(kept).items()}
     broker.stop()
 
     counts, contents = compare_every_file(broker.folder, tmp_path)
     assert min(counts[kind] for kind in ("log", "index", "timeindex", "snapshot")) > 35, counts
     assert set(counts) == {kind for kind, _ in data_files.KINDS} - {"txnindex"}, counts
-    partitions = check_folder(broker.folder, contents, INTERVAL, alive_after=began)
-    # The consumers are members of groups.
+    partitions = check_log_dir(broker.folder, contents, INTERVAL, alive_after=began)
+    # The offsets topic exists because the consumers belong to groups.
     assert sorted({topic for topic, _ in partitions} - {OFFSETS}) == sorted([METADATA, *kept])
     assert contents[broker.folder / "meta.properties"]["cluster.id"] == cluster
     for topic in kept:
@@ -588,8 +594,8 @@ def test_files_of_a_run_with_everything(make_broker, tmp_path):
     assert len(partitions[METADATA, 0].of_kind(".checkpoint")) > 2
 
 
-def test_a_stop_amid_a_cleaning_leaves_nothing_of_it(make_broker):
-    # After its first megabytes the cleaning waits for more than an hour.
+def test_shutdown_during_compaction_leaves_no_temporary_files(make_broker):
+    # After the first few megabytes, the throttle stalls the log cleaner for more than an hour.
     broker = make_broker("log.cleaner.backoff.ms=10", "log.cleaner.io.max.bytes.per.second=1000")
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
     topic = confluent_kafka.admin.NewTopic("slow", 1, 1, config={"segment.bytes": str(1 << 20)})
@@ -606,7 +612,7 @@ def test_a_stop_amid_a_cleaning_leaves_nothing_of_it(make_broker):
     assert "log" in kinds and "unfinished" not in kinds
 
 
-def test_what_a_quiet_topic_must_compact_does_not_stay_in_its_active_segment(make_broker):
+def test_max_compaction_lag_rolls_the_active_segment_of_a_quiet_topic(make_broker):
     broker = make_broker("log.cleaner.backoff.ms=10")
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
     topic = confluent_kafka.admin.NewTopic(
@@ -614,11 +620,11 @@ def test_what_a_quiet_topic_must_compact_does_not_stay_in_its_active_segment(mak
     admin.create_topics([topic])["quiet"].result()
     producer = confluent_kafka.Producer({"bootstrap.servers": broker.address})
 
-    def begins_later():
+    def is_first_record_compacted():
         producer.produce("quiet", key="k", value="v")
         assert producer.flush(30) == 0
         first = subprocess.run([BINARY, "consume", "quiet", "-b", broker.address, "-e", "-n", "1", "-f", "%o"],
                                capture_output=True, text=True, timeout=30, check=True).stdout
         return int(first) > 0
 
-    until(begins_later, 60, "the first record of the key goes")
+    until(is_first_record_compacted, 60, "the first record of the key goes")

@@ -1,4 +1,7 @@
-"""Disks that fail: one folder of several, the metadata's, and reads; the process ends only where it must."""
+"""Disk failures: one of several log directories, the metadata directory, and read errors.
+
+The broker exits only when it cannot continue.
+"""
 import socket
 import struct
 
@@ -16,8 +19,8 @@ EIO = 5
 
 
 @pytest.fixture
-def two_folders(make_broker_on, tmp_path):
-    """A broker with two log folders; the metadata is in the second."""
+def two_log_dirs(make_broker_on, tmp_path):
+    """A broker with two log directories. The metadata log is in the second."""
     disk = FaultyDisk(tmp_path, tmp_path / "disks")
     more, own = tmp_path / "disks/more", tmp_path / "disks/own"
     more.parent.mkdir()
@@ -31,8 +34,8 @@ def metadata_of(address, topic):
     return admin.list_topics(topic, timeout=30).topics[topic]
 
 
-def test_a_folder_fails_and_the_other_serves(two_folders, tmp_path):
-    broker, disk, more, own = two_folders
+def test_remaining_log_directory_keeps_serving_after_one_fails(two_log_dirs, tmp_path):
+    broker, disk, more, own = two_log_dirs
     make_topic(broker.address, "lost", durability="fsync")
     make_topic(broker.address, "kept", durability="fsync")
     assert (more / "lost-0").is_dir() and (own / "kept-0").is_dir()
@@ -49,7 +52,7 @@ def test_a_folder_fails_and_the_other_serves(two_folders, tmp_path):
     assert metadata_of(broker.address, "kept").partitions[0].leader == 1
     kept.write(50)
     assert kept.finish() == 0 and len(kept.acknowledged) == 100
-    # The sync works again, and nothing believes it.
+    # fsync succeeds again, but the broker must not trust the directory.
     disk.sync_error = 0
     assert lost.finish(2) > 0
     make_topic(broker.address, "new", partitions=4)
@@ -65,9 +68,9 @@ def test_a_folder_fails_and_the_other_serves(two_folders, tmp_path):
             assert found[offset] == key
 
 
-def test_without_the_folder_of_the_metadata_the_process_ends(two_folders):
-    broker, disk, more, own = two_folders
-    make_topic(broker.address, "first")  # it serves
+def test_broker_exits_when_the_metadata_directory_fails(two_log_dirs):
+    broker, disk, more, own = two_log_dirs
+    make_topic(broker.address, "first")  # shows that the broker is serving requests
     disk.only("/own/")
     disk.sync_error = EIO
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
@@ -78,7 +81,7 @@ def test_without_the_folder_of_the_metadata_the_process_ends(two_folders):
 
 
 def raw_response(broker, key, client_and_body):
-    """Sends one raw request in version 0, and returns the response without its length."""
+    """Sends a raw version 0 request and returns the response without its length prefix."""
     frame = struct.pack(">hhi", key, 0, 7) + client_and_body
     with socket.create_connection(("127.0.0.1", broker.port), 10) as link:
         link.sendall(struct.pack(">i", len(frame)) + frame)
@@ -86,20 +89,23 @@ def raw_response(broker, key, client_and_body):
             return stream.read(struct.unpack(">i", stream.read(4))[0])
 
 
-def errors_of_lost_partition(broker, topic):
-    """The codes of partition 0 in DeleteRecords and DescribeProducers; clients do not send these without a leader."""
+def offline_partition_errors(broker, topic):
+    """Returns the DeleteRecords and DescribeProducers error codes for partition 0.
+
+    Uses raw requests because clients do not send them for a partition without a leader.
+    """
     name = topic.encode()
     deletion = struct.pack(">hih", -1, 1, len(name)) + name + struct.pack(">iiqi", 1, 0, 1, 1000)
     deleted = raw_response(broker, 21, deletion)
-    # Compact arrays and strings have their length plus 1; a 0 stands for no tagged fields.
+    # Compact arrays and strings encode their length plus 1. A 0 means no tagged fields.
     description = struct.pack(">hbBB", -1, 0, 2, len(name) + 1) + name + struct.pack(">Bibb", 2, 0, 0, 0)
     described = raw_response(broker, 61, description)
     start = 4 + 1 + 4 + 1 + 1 + len(name) + 1 + 4
     return struct.unpack(">h", deleted[-2:])[0], struct.unpack(">h", described[start:start + 2])[0]
 
 
-def test_a_folder_that_cannot_be_opened_is_left_out(two_folders):
-    broker, disk, more, own = two_folders
+def test_unreadable_log_directory_is_skipped_on_startup(two_log_dirs):
+    broker, disk, more, own = two_log_dirs
     make_topic(broker.address, "lost")
     make_topic(broker.address, "kept")
     for topic in ("lost", "kept"):
@@ -113,15 +119,15 @@ def test_a_folder_that_cannot_be_opened_is_left_out(two_folders):
     assert len(keys(broker.address, "kept")) == 10
     assert metadata_of(broker.address, "lost").partitions[0].leader == -1
     storage_error = errors.KafkaStorageError.errno
-    assert errors_of_lost_partition(broker, "lost") == (storage_error, storage_error)
+    assert offline_partition_errors(broker, "lost") == (storage_error, storage_error)
     broker.stop()
     disk.read_error = 0
     broker.start()
     assert len(keys(broker.address, "lost")) == 10
 
 
-def test_writes_fail_for_a_while(two_folders):
-    broker, disk, more, own = two_folders
+def test_producer_recovers_from_transient_write_errors(two_log_dirs):
+    broker, disk, more, own = two_log_dirs
     make_topic(broker.address)
     disk.only("t-0")
     writer = Writer(broker.address)
@@ -136,58 +142,58 @@ def test_writes_fail_for_a_while(two_folders):
 
 
 @pytest.fixture
-def moving(two_folders):
-    """The two folders, the topic `t` in the one and 400 records in it that are on their slow way to the other."""
-    broker, disk, more, own = two_folders
+def moving(two_log_dirs):
+    """Two log directories, and a function that starts a throttled move of topic `t` (400 records) between them."""
+    broker, disk, more, own = two_log_dirs
     broker.stop()
     broker.settings.append("replica.alter.log.dirs.io.max.bytes.per.second=300000")
     broker.start()
 
-    def begin(target):
+    def start_move(target):
         home = own if target == more else more
         make_topic(broker.address, "t")
-        ask(broker, "t", home)
+        move_replica(broker, "t", home)
         until(lambda: (home / "t-0").is_dir() and not list(home.glob("t-0.*")), 60, "the topic is at home")
         writer = Writer(broker.address, "t")
         writer.write(400)
         assert writer.finish() == 0
-        ask(broker, "t", target)
+        move_replica(broker, "t", target)
         until(lambda: list(target.glob("t-0.*-future/*.log")), 60, "the copy grows")
         return writer
 
-    return begin, broker, disk, more, own
+    return start_move, broker, disk, more, own
 
 
-def ask(broker, topic, path):
+def move_replica(broker, topic, path):
     admin = KafkaAdminClient(bootstrap_servers=broker.address)
     (code,) = admin.alter_replica_log_dirs({(topic, 0, 1): str(path)}).values()
     admin.close()
     assert code is errors.NoError
 
 
-def whole(broker, writer):
+def has_all_records(broker, writer):
     return keys(broker.address, writer.topic) == {offset: key for key, offset in writer.acknowledged.items()}
 
 
-def test_a_replica_whose_new_folder_fails_stays_where_it_is(moving):
-    begin, broker, disk, more, own = moving
-    writer = begin(more)
+def test_replica_stays_in_place_when_the_destination_directory_fails(moving):
+    start_move, broker, disk, more, own = moving
+    writer = start_move(more)
     disk.only("/more/")
     disk.sync_error = EIO
-    make_topic(broker.address, "more", partitions=4, durability="fsync")  # somebody syncs there
+    make_topic(broker.address, "more", partitions=4, durability="fsync")  # triggers an fsync in that directory
     until(lambda: "log directory is offline" in broker.log.read_text(), 60, "the folder is offline")
     writer.write(100)
-    assert writer.finish() == 0 and (own / "t-0").is_dir() and whole(broker, writer)
+    assert writer.finish() == 0 and (own / "t-0").is_dir() and has_all_records(broker, writer)
     disk.sync_error = 0
     broker.stop()
     broker.start()
     until(lambda: (more / "t-0").is_dir(), 90, "the move is over")
-    assert whole(broker, writer)
+    assert has_all_records(broker, writer)
 
 
-def test_a_replica_whose_old_folder_fails_waits_for_it(moving):
-    begin, broker, disk, more, own = moving
-    writer = begin(own)
+def test_move_waits_for_a_failed_source_directory(moving):
+    start_move, broker, disk, more, own = moving
+    writer = start_move(own)
     disk.only("/more/")
     disk.sync_error = EIO
     until(lambda: metadata_of(broker.address, "t").partitions[0].leader == -1, 90, "the folder is offline")
@@ -196,10 +202,10 @@ def test_a_replica_whose_old_folder_fails_waits_for_it(moving):
     broker.start()
     until(lambda: (own / "t-0").is_dir(), 90, "the move is over")
     until(lambda: metadata_of(broker.address, "t").partitions[0].leader == 1, 60, "it has a leader")
-    assert whole(broker, writer)
+    assert has_all_records(broker, writer)
 
 
-def test_a_dead_letter_waits_for_the_content_of_its_record(make_broker_on, tmp_path):
+def test_dead_lettering_waits_until_the_original_record_is_readable(make_broker_on, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path / "disks")
     (tmp_path / "disks").mkdir()
     broker = make_broker_on(tmp_path / "disks/data", *SETTINGS, environment=disk.environment)

@@ -1,4 +1,4 @@
-"""A full disk: producers are refused with an error that they try again, the rest goes on, and all recovers by itself."""
+"""On a full disk, producers get a retriable error, everything else keeps working, and recovery is automatic."""
 import os
 import re
 import subprocess
@@ -14,7 +14,7 @@ from harness import BINARY, FULL, run_as_root, until
 
 
 @pytest.mark.parametrize("durability", ["page-cache", "fsync"])
-def test_partial_writes_are_cut_back_and_producers_try_again(make_broker_on, tmp_path, durability):
+def test_partial_writes_are_truncated_and_producers_retry(make_broker_on, tmp_path, durability):
     data = tmp_path / "data"
     disk = FaultyDisk(tmp_path, data)
     broker = make_broker_on(data, "martlet.disk.reserve.bytes=0", "log.segment.bytes=1048576",
@@ -25,12 +25,12 @@ def test_partial_writes_are_cut_back_and_producers_try_again(make_broker_on, tmp
     writer.write(50)
     assert writer.finish() == 0
     for _ in range(20 if FULL else 4):
-        disk.space = 105_000  # ten and a half records, and the rest of one
+        disk.space = 105_000  # ten and a half records, so one write is partial
         writer.write(100)
         until(lambda: disk.space == 0, 60, "the disk is full")
-        assert writer.finish(1) > 0  # what has no room waits in the client
-        assert len(keys(broker.address)) >= 50  # reads go on
-        make_topic(broker.address, f"other-{time.monotonic_ns()}")  # and so does the rest
+        assert writer.finish(1) > 0  # records that do not fit stay queued in the client
+        assert len(keys(broker.address)) >= 50  # reads still work
+        make_topic(broker.address, f"other-{time.monotonic_ns()}")  # and so do other operations
         disk.space = -1
         assert writer.finish() == 0
     assert not writer.failures and len(writer.acknowledged) == writer.sent
@@ -42,7 +42,7 @@ def test_partial_writes_are_cut_back_and_producers_try_again(make_broker_on, tmp
     assert keys(broker.address) == expected
 
 
-def test_another_client_tries_again_too(make_broker_on, tmp_path):
+def test_kafka_python_also_retries_on_a_full_disk(make_broker_on, tmp_path):
     import kafka
 
     data = tmp_path / "data"
@@ -63,7 +63,7 @@ def test_another_client_tries_again_too(make_broker_on, tmp_path):
     assert keys(broker.address) == {0: 0, 1: 1}
 
 
-def test_a_node_that_finds_no_room_at_its_start_says_so_and_can_be_stopped(make_broker_on, tmp_path):
+def test_node_starting_on_a_full_disk_logs_it_and_can_be_stopped(make_broker_on, tmp_path):
     data = tmp_path / "data"
     disk = FaultyDisk(tmp_path, data)
     broker = make_broker_on(data, environment=disk.environment)
@@ -78,7 +78,7 @@ def test_a_node_that_finds_no_room_at_its_start_says_so_and_can_be_stopped(make_
 
 @pytest.fixture
 def small_disk(tmp_path):
-    """A disk of 256 MiB."""
+    """Mounts a 256 MiB file system."""
     folder = tmp_path / "small"
     folder.mkdir()
     run_as_root("mount", "-t", "tmpfs", "-o", "size=256m", "tmpfs", folder)
@@ -87,7 +87,7 @@ def small_disk(tmp_path):
 
 
 @pytest.mark.release
-def test_a_small_disk_fills_drains_and_takes_more(make_broker_on, small_disk, tmp_path):
+def test_full_disk_accepts_writes_again_after_retention_frees_space(make_broker_on, small_disk, tmp_path):
     broker = make_broker_on(
         small_disk / "data", "log.segment.bytes=4194304", "log.retention.check.interval.ms=200",
         "log.segment.delete.delay.ms=0", "log.cleaner.enable=false")
@@ -103,7 +103,7 @@ def test_a_small_disk_fills_drains_and_takes_more(make_broker_on, small_disk, tm
     until(is_refused, 240, "producers are refused")
     assert writer.finish(1) > 0
     assert broker.is_running()
-    # The reserve is kept for what must go on.
+    # The reserve stays free for essential operations.
     assert os.statvfs(small_disk).f_bavail * os.statvfs(small_disk).f_frsize > 8 << 20
     make_topic(broker.address, "another")
     before = keys(broker.address)
@@ -126,8 +126,8 @@ def test_a_small_disk_fills_drains_and_takes_more(make_broker_on, small_disk, tm
 
 
 @pytest.mark.parametrize("deleted", ["records", "topic"])
-def test_what_is_deleted_on_a_full_disk_is_free_within_seconds(make_broker_on, small_disk, deleted):
-    # The times between two looks and before files go are the usual ones: minutes.
+def test_deletion_on_a_full_disk_frees_space_within_seconds(make_broker_on, small_disk, deleted):
+    # The retention check interval and the file deletion delay keep their defaults, which are in minutes.
     broker = make_broker_on(small_disk / "data", "log.segment.bytes=4194304", f"martlet.disk.reserve.bytes={200 << 20}",
                             "martlet.disk.throttle.bytes=0")
     admin = make_topic(broker.address)
@@ -156,8 +156,11 @@ def test_what_is_deleted_on_a_full_disk_is_free_within_seconds(make_broker_on, s
     broker.stop()
 
 
-def test_who_asks_is_told_of_a_disk_that_fills_up(make_broker_on, tmp_path):
-    """By name: a throttled producer is no "All is well", and a refused one no question of time."""
+def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_path):
+    """The disk must be named as the cause.
+
+    Throttling must not show as "All is well", and a rejected produce must not look like a timeout.
+    """
     broker = make_broker_on(tmp_path / "data", SETTING, "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
 
     def run(*words, **options):
@@ -175,13 +178,14 @@ def test_who_asks_is_told_of_a_disk_that_fills_up(make_broker_on, tmp_path):
     broker.settings = [*broker.settings[:1], f"martlet.disk.reserve.bytes={1 << 60}"]
     broker.start()
     make_topic(broker.address)
-    # A busy machine may use up the time before the first response.
+    # On a busy machine, the timeout may expire before the first response.
     done = until(lambda: "is full" in (found := run("produce", "t", "--timeout", "2s", input="1\n")).stderr and found, 60)
     assert "The disk of the broker is full" in done.stderr and "too long" not in done.stderr, done.stderr
 
 
-def test_little_room_slows_producers_down(make_broker_on, tmp_path):
-    # Free bytes are next to nothing beside this bound, so that each producer waits nearly the longest: a second.
+def test_low_disk_space_throttles_producers(make_broker_on, tmp_path):
+    # Free space is negligible compared with this threshold, so each producer is throttled for almost the maximum of one
+    # second.
     broker = make_broker_on(tmp_path / "data", "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
     make_topic(broker.address)
     told = []
@@ -193,7 +197,7 @@ def test_little_room_slows_producers_down(make_broker_on, tmp_path):
         assert writer.finish() == 0
     until(lambda: writer.producer.poll(0.01) or len(told) >= before + 4, 60, "it is told each time")
     assert all(0.9 <= seconds <= 1 for seconds in told), told
-    # The broker itself reads nothing more for so long: this client does not wait by itself.
+    # The broker enforces the throttle by not reading from the connection; this client does not back off on its own.
     assert time.monotonic() - began >= 3 * 0.9
     assert not writer.failures and len(writer.acknowledged) == writer.sent
     assert keys(broker.address) == {offset: key for key, offset in writer.acknowledged.items()}

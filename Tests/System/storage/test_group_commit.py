@@ -1,4 +1,4 @@
-"""At the fsync level many acknowledgements share a sync: counted below the broker, at the system calls."""
+"""Group commit: with durability=fsync, many acknowledgements share one fsync, counted at the system call level."""
 import json
 import subprocess
 
@@ -13,7 +13,7 @@ REQUESTS_PER_SYNC_MIN = 16
 
 @pytest.fixture
 def load(tmp_path):
-    """The load program of the bench."""
+    """Builds the benchmark load generator."""
     path = tmp_path / "load"
     subprocess.run(["gcc", "-O2", "-msse4.2", "-I", ROOT / "Sources/Base/C/CLinux/include", "-o", path,
                     ROOT / "Tools/Bench/load.c", ROOT / "Sources/Base/C/CLinux/crc32c.c",
@@ -22,7 +22,7 @@ def load(tmp_path):
 
 
 @pytest.mark.parametrize("delay_us", [5000, 20000])
-def test_waiting_acknowledgements_share_syncs(make_broker_on, load, tmp_path, delay_us):
+def test_pending_acknowledgements_share_an_fsync(make_broker_on, load, tmp_path, delay_us):
     data = tmp_path / "data"
     disk = FaultyDisk(tmp_path, data)
     broker = make_broker_on(data, environment=disk.environment)

@@ -1,4 +1,4 @@
-"""Data folders that a real Apache Kafka 4.4 left: opened in place, every record of them is served."""
+"""Log directories written by a real Apache Kafka 4.4 broker are opened in place, and every record is served."""
 import json
 import struct
 import subprocess
@@ -15,7 +15,7 @@ SUFFIX = {"clean": "", "crashed": "-crashed", "torn": "-torn"}
 
 @pytest.fixture(params=sorted(SUFFIX))
 def opened(request, make_broker_on, tmp_path):
-    """A kind of folder, and a broker that runs on a copy of it."""
+    """Returns the kind of recorded log directory and a broker running on a copy of it."""
     return request.param, make_broker_on(recorded.unpack(f"data-{request.param}", tmp_path), *SETTINGS)
 
 
@@ -28,8 +28,8 @@ def expected_offsets(kind):
     return json.loads((recorded.FOLDER / f"expected-offsets{SUFFIX[kind]}.json").read_text())
 
 
-def grows(entry):
-    """Whether a partition gets records at the start, when the coordinator aborts open transactions, whose time is over."""
+def grows_on_startup(entry):
+    """Whether the partition gains records on startup, when the coordinator aborts open transactions that timed out."""
     return entry["lastStableOffset"] < entry["endOffset"] or entry["topic"] == "__transaction_state"
 
 
@@ -43,7 +43,7 @@ def test_every_record_is_served_as_kafka_serves_it(opened):
         key = entry["topic"], entry["partition"]
         for isolation, end in ("read_uncommitted", "endOffset"), ("read_committed", "lastStableOffset"):
             got = read_partition(broker, isolation, *key, entry["beginOffset"])
-            if grows(entry):
+            if grows_on_startup(entry):
                 got = {offset: message for offset, message in got.items() if offset < entry[end]}
             due = [r for r in wanted.get(key, []) if isolation == "read_uncommitted" or r["committed"]]
             assert sorted(got) == [r["offset"] for r in due], (key, isolation)
@@ -56,7 +56,7 @@ def test_every_record_is_served_as_kafka_serves_it(opened):
                 assert message.timestamp()[1] == record["timestamp"], (key, record["offset"])
 
 
-def test_offsets_are_those_that_kafka_tells(opened):
+def test_list_offsets_results_match_kafka(opened):
     kind, broker = opened
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
     spec = confluent_kafka.admin.OffsetSpec
@@ -64,43 +64,43 @@ def test_offsets_are_those_that_kafka_tells(opened):
     for entry in expected_offsets(kind)["partitions"].values():
         partition = confluent_kafka.TopicPartition(entry["topic"], entry["partition"])
 
-        def ask(what, **options):
+        def list_offset(what, **options):
             return admin.list_offsets({partition: what}, **options)[partition].result()
 
-        assert ask(spec.earliest()).offset == entry["beginOffset"], entry
-        if grows(entry):
-            assert ask(spec.latest()).offset >= entry["endOffset"], entry
+        assert list_offset(spec.earliest()).offset == entry["beginOffset"], entry
+        if grows_on_startup(entry):
+            assert list_offset(spec.latest()).offset >= entry["endOffset"], entry
             continue
-        assert ask(spec.latest()).offset == entry["endOffset"], entry
-        assert ask(spec.latest(), isolation_level=committed).offset == entry["lastStableOffset"], entry
-        newest = ask(spec.max_timestamp())
+        assert list_offset(spec.latest()).offset == entry["endOffset"], entry
+        assert list_offset(spec.latest(), isolation_level=committed).offset == entry["lastStableOffset"], entry
+        newest = list_offset(spec.max_timestamp())
         assert (newest.timestamp, newest.offset) == (entry["maxTimestamp"], entry["maxTimestampOffset"]), entry
 
 
-def lines_that_kafka_dumped(path):
-    """The first dump in the file: that of the command without options, or the only one; without its headings."""
+def kafka_dump_lines(path):
+    """Returns the first dump in the file (the one made without options, or the only one), without its headings."""
     lines = path.read_text(errors="replace").split("\n$ ")[0].splitlines()
     headings = ("$ ", "Dumping ", "Log starting offset", "Snapshot end offset", "| ")
     return [line for line in lines if line and not line.startswith(headings)]
 
 
-def lines_that_martlet_dumps(path):
+def martlet_dump_lines(path):
     done = subprocess.run([BINARY, "offsets", "--segment", path], capture_output=True, text=True)
     lines = [line for line in done.stdout.splitlines() if not line.startswith(("Dumping ", "Log starting offset"))]
     return lines, done.returncode
 
 
 def compare_dumps(file, dumped):
-    """Holds what we dump of `file` against what Kafka's tool said."""
-    theirs = lines_that_kafka_dumped(dumped)
-    ours, code = lines_that_martlet_dumps(file)
+    """Compares Martlet's dump of `file` with the output of Kafka's dump tool."""
+    theirs = kafka_dump_lines(dumped)
+    ours, code = martlet_dump_lines(file)
     if file.suffix in (".index", ".timeindex", ".log", ".checkpoint"):
         theirs = [line for line in theirs if line.startswith(("baseOffset", "offset", "timestamp"))]
     if len(theirs) == 1 and (theirs[0].endswith(" position: 0") or theirs[0].startswith("timestamp: 0 ")):
-        # Kafka takes the zeros of an index that was never written for an entry.
+        # Kafka mistakes the zeros in an unwritten index for an entry.
         theirs = []
     if file.suffix == ".snapshot":
-        # Kafka's order is that of a hash table.
+        # Kafka lists producers in hash table order.
         theirs.sort(key=lambda line: int(line.split()[1]))
     assert ours == theirs, file
     assert code == 0, file
@@ -118,11 +118,11 @@ def test_files_are_dumped_as_kafka_dumps_them(kind, tmp_path):
 
 @pytest.mark.parametrize("kind", ["crashed", "torn"])
 @pytest.mark.release
-def test_a_recovered_folder_holds_what_kafka_makes_of_it(kind, make_broker_on, tmp_path):
+def test_log_recovery_produces_the_same_files_as_kafka(kind, make_broker_on, tmp_path):
     data, dumps = recorded.unpack(f"data-{kind}", tmp_path), recorded.unpack(f"dump-{kind}-recovered", tmp_path)
     open_once(make_broker_on(data, *SETTINGS))
-    # Records of this one were compacted away: Kafka, which reads all of it again, forgets the last batches of its producer,
-    # and keeps an empty list of aborted transactions.
+    # Compaction removed records from this partition. Kafka rereads the whole log, so it forgets the producer's last
+    # batches and keeps an empty list of aborted transactions.
     thinned = data / "compact-txn-0"
     compared = 0
     for path in sorted(dumps.rglob("*.txt")):
@@ -130,10 +130,10 @@ def test_a_recovered_folder_holds_what_kafka_makes_of_it(kind, make_broker_on, t
         if file.parent.name == "__cluster_metadata-0" or file.parent.name.endswith("-delete"):
             continue
         if kind == "torn" and file.parent == thinned and file.suffix == ".snapshot":
-            ours, theirs = lines_that_martlet_dumps(file)[0], lines_that_kafka_dumped(path)
+            ours, theirs = martlet_dump_lines(file)[0], kafka_dump_lines(path)
             assert len(ours) == len(theirs) and all(map(str.startswith, ours, theirs)), file
         elif kind == "torn" and file.parent == thinned and file.suffix == ".txnindex":
-            assert not file.exists() and not lines_that_kafka_dumped(path), file
+            assert not file.exists() and not kafka_dump_lines(path), file
         else:
             compare_dumps(file, path)
         compared += 1
@@ -141,7 +141,7 @@ def test_a_recovered_folder_holds_what_kafka_makes_of_it(kind, make_broker_on, t
 
 
 def printable(line):
-    """Bytes that are no text are spelled in as many ways as there are programs; what is before them is not."""
+    """Returns the line up to its first non-text byte, because every program renders such bytes differently."""
     return line.split("\ufffd")[0]
 
 
@@ -177,12 +177,12 @@ def checkpoint_lines(content):
     return lines
 
 
-def test_what_is_added_lies_as_kafka_would_lay_it(make_broker_on, tmp_path):
+def test_appended_data_is_laid_out_on_disk_as_in_kafka(make_broker_on, tmp_path):
     folder = recorded.unpack("data-clean", tmp_path)
     before = files_below(folder)
     broker = make_broker_on(folder, *SETTINGS)
     timestamp = 1_795_250_000_000
-    # One batch, which leaves when it is full: a flush would send whatever is there at that moment.
+    # Send exactly one batch by letting it fill up. A flush would send whatever is queued at that moment.
     producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "linger.ms": 30_000, "batch.num.messages": 3})
     for number in range(3):
         producer.produce("mixed", f"value {number}".encode(), f"key {number}".encode(), 0, timestamp=timestamp + number)
@@ -192,27 +192,28 @@ def test_what_is_added_lies_as_kafka_would_lay_it(make_broker_on, tmp_path):
     reader.close()
     start = end - 3
     broker.stop()
-    # Open transactions end at the start, since their time is over. Their logs are left out.
+    # Open transactions have timed out and are aborted on startup, so their logs are excluded.
     told = expected_offsets("clean")["partitions"].values()
-    ending = {f"{entry['topic']}-{entry['partition']}" for entry in told if grows(entry)}
+    ending = {f"{entry['topic']}-{entry['partition']}" for entry in told if grows_on_startup(entry)}
     after = files_below(folder)
     before, after = ({name: content for name, content in files.items() if name.split("/")[0] not in ending}
                      for files in (before, after))
 
-    # The log: what was there, and behind it one batch, whose bytes data_files.py checks elsewhere.
+    # The log has its old contents followed by one batch. Other tests check batch bytes with data_files.py.
     old, new = before["mixed-0/00000000000000000000.log"], after["mixed-0/00000000000000000000.log"]
     assert new.startswith(old)
     epoch = struct.unpack_from(">i", new, len(old) + 12)[0]
     assert struct.unpack_from(">q", new, len(old))[0] == start
     assert len(new) == len(old) + 12 + struct.unpack_from(">i", new, len(old) + 8)[0]
-    # The time index grows by the greatest timestamp, as at any orderly stop; the index has no entry so soon.
+    # The time index gains the max timestamp, as on any graceful shutdown. The offset index is not due for a new entry
+    # yet.
     assert after["mixed-0/00000000000000000000.timeindex"] == (
         before["mixed-0/00000000000000000000.timeindex"] + struct.pack(">qi", timestamp + 2, end - 1))
     assert after["mixed-0/00000000000000000000.index"] == before["mixed-0/00000000000000000000.index"]
-    # Nobody's producer state changed: the snapshot at the new end says what the one at the old end said.
+    # No producer state changed, so the snapshot at the new end offset equals the one at the old end offset.
     assert after[f"mixed-0/{end:020}.snapshot"] == before[f"mixed-0/{start:020}.snapshot"]
 
-    # An epoch begins at the end of each log; an epoch without records gives its place to it.
+    # A new leader epoch starts at the end of each log and replaces any epoch that has no records.
     for name, content in before.items():
         if not name.endswith("/leader-epoch-checkpoint") or name.startswith("__cluster_metadata") or "-delete" in name:
             continue
@@ -224,22 +225,23 @@ def test_what_is_added_lies_as_kafka_would_lay_it(make_broker_on, tmp_path):
         assert int(begins[0]) > int(known[-1][0]), name
     assert checkpoint_lines(after["mixed-0/leader-epoch-checkpoint"])[-1] == f"{epoch} {start}"
     for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint", "log-start-offset-checkpoint"):
-        # Lines with a colon name topic ids.
+        # Lines with a colon contain topic IDs.
         own = {line for line in checkpoint_lines(after[name])
                if not line.startswith("__cluster_metadata ") and ":" not in line}
         due = {f"mixed 0 {end}" if line == f"mixed 0 {start}" else line for line in checkpoint_lines(before[name])}
         assert {line for line in own ^ due if "-".join(line.split()[:2]) not in ending} == set(), name
     assert set(json.loads(after[".kafka_cleanshutdown"])) == set(json.loads(before[".kafka_cleanshutdown"]))
 
-    # Nothing else has changed but the metadata log; removed is what was deleted, and snapshots that no segment begins with
-    # and that are not the last. Kafka removes its empty lock file; ours stays, so that it is never two files.
+    # Nothing else has changed except the metadata log. The only files removed are those marked for deletion, and
+    # snapshots that are neither the latest nor at a segment's base offset. Kafka removes its empty lock file; Martlet
+    # keeps it so that there are never two different lock files.
     changed = {name for name in before.keys() & after.keys() if before[name] != after[name]}
     assert {name for name in changed if not name.startswith("__cluster_metadata-0/")
             and not name.endswith("/leader-epoch-checkpoint")} == {
         "mixed-0/00000000000000000000.log", "mixed-0/00000000000000000000.timeindex", ".kafka_cleanshutdown",
         "recovery-point-offset-checkpoint", "replication-offset-checkpoint", "log-start-offset-checkpoint"}
     added = {name for name in after.keys() - before.keys() - {".lock"} if not name.startswith("__cluster_metadata-0/")}
-    # The folder was not in use for so long that the clock is doubted.
+    # `believed-time` is written because the directory was unused for so long that the broker distrusts the clock.
     assert added == {f"mixed-0/{end:020}.snapshot", "log-inventory", "believed-time"}
     for name in before.keys() - after.keys():
         is_stray = name.endswith(".snapshot") and name.replace(".snapshot", ".log") not in before

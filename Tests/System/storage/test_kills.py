@@ -1,4 +1,4 @@
-"""A broker killed again and again under load loses nothing that it acknowledged."""
+"""A broker that is killed repeatedly under load loses no acknowledged records."""
 import random
 import socket
 import threading
@@ -14,7 +14,7 @@ PRODUCERS = 4
 
 
 class SteadyProducer:
-    """Sends numbered records to one partition as fast as they are taken, until it is told to stop."""
+    """Sends numbered records to one partition as fast as they are accepted, until it is stopped."""
 
     def __init__(self, address, partition):
         self.partition = partition
@@ -51,27 +51,27 @@ class SteadyProducer:
         assert self.unsent == 0 and not self.failures, self.failures[:3]
 
 
-def answers(broker):
-    """Waits for the answer to an ApiVersions."""
+def wait_until_responsive(broker):
+    """Waits for the response to an ApiVersions request."""
     with socket.create_connection(("127.0.0.1", broker.port), timeout=30) as connection:
         connection.sendall(bytes.fromhex("0000000e00120000000000010004") + b"test")
         assert connection.recv(10)
 
 
-def test_nothing_acknowledged_is_lost_or_doubled(make_broker):
-    # Small segments, so that kills meet rolls.
+def test_no_acknowledged_record_is_lost_or_duplicated(make_broker):
+    # Use small segments so that some kills happen during a segment roll.
     broker = make_broker("log.segment.bytes=1048576")
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([confluent_kafka.admin.NewTopic("t", PRODUCERS, 1)])["t"].result()
     producers = [SteadyProducer(broker.address, p) for p in range(PRODUCERS)]
-    chance = random.Random(20261121)
+    rng = random.Random(20261121)
     slowest = 0.0
     for _ in range(ROUNDS):
-        time.sleep(chance.uniform(0.05, 0.6))  # the moment of the kill is what is drawn
+        time.sleep(rng.uniform(0.05, 0.6))  # randomizes the moment of the kill
         broker.kill()
         began = time.monotonic()
         broker.start()
-        answers(broker)
+        wait_until_responsive(broker)
         slowest = max(slowest, time.monotonic() - began)
     for producer in producers:
         producer.stop()
@@ -81,6 +81,6 @@ def test_nothing_acknowledged_is_lost_or_doubled(make_broker):
         assert len(producer.acknowledged) == producer.sent
         for value, offset in producer.acknowledged.items():
             assert offset in (value, -1)
-    # Only where the machine has nothing else to do.
+    # Startup time is checked only in full runs, where the machine is otherwise idle.
     assert not FULL or slowest < 2
     print(f"{ROUNDS} kills, {sum(p.sent for p in producers)} records, slowest start {slowest * 1000:.0f} ms")

@@ -1,4 +1,7 @@
-"""Logs that lose records between an orderly stop and the next start: it is told, and other replicas give the records back."""
+"""Records that disappear between a graceful shutdown and the next startup.
+
+The loss is reported, and the records are recovered from other replicas.
+"""
 import json
 import shutil
 
@@ -26,7 +29,7 @@ def fill(address, topic, partition=0, count=COUNT):
 
 
 def read(address, topic, partition=0):
-    """Offsets and numbers of all records, up to the end of the partition."""
+    """Returns (offset, number) for every record up to the end of the partition."""
     consumer = Consumer({
         "bootstrap.servers": address, "group.id": "none", "enable.partition.eof": True, "auto.offset.reset": "earliest"})
     consumer.assign([TopicPartition(topic, partition, 0)])
@@ -60,7 +63,7 @@ DAMAGES = {
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_a_lone_node_says_what_is_missing_and_serves_the_rest(make_broker, damage):
+def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, damage):
     broker = make_broker("log.segment.bytes=1048576")
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)
@@ -77,7 +80,7 @@ def test_a_lone_node_says_what_is_missing_and_serves_the_rest(make_broker, damag
     assert any("ERROR" in line and "missing" in line and said in line for line in broker.log.read_text().splitlines())
     for command in (["cluster", "health"], ["topic", "describe", "t"]):
         assert said in martlet(*command, "-b", broker.address).stdout
-    # No record takes the place of one that is gone, also after another stop; and it stays known what is missing.
+    # Lost offsets are never reused, and the missing range is still reported after another restart.
     fill(broker.address, "t", count=1)
     assert read(broker.address, "t") == found + [(COUNT, 0)]
     broker.stop()
@@ -86,7 +89,7 @@ def test_a_lone_node_says_what_is_missing_and_serves_the_rest(make_broker, damag
     assert said in martlet("cluster", "health", "-b", broker.address).stdout
 
 
-def test_logs_in_each_others_folders_are_not_served_and_nothing_is_lost(make_broker):
+def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
     for made in admin.create_topics([NewTopic("t", 2, 1), NewTopic("u", 1, 1)]).values():
@@ -113,7 +116,7 @@ def swap(folder, one, other):
 
 
 @pytest.mark.parametrize("damage, minimum", [*((damage, 1) for damage in DAMAGES), ("a segment in the middle", 2)])
-def test_the_last_node_that_stopped_gets_lost_records_back_from_the_others(nodes, damage, minimum):  # noqa: F811
+def test_last_node_to_stop_recovers_lost_records_from_other_replicas(nodes, damage, minimum):  # noqa: F811
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     make(nodes, "t", min_insync_replicas=str(minimum), segment_bytes="1048576")
@@ -132,9 +135,9 @@ def test_the_last_node_that_stopped_gets_lost_records_back_from_the_others(nodes
     assert len(set(sizes.values())) == 1, sizes
 
 
-def test_a_broker_that_comes_back_as_it_was_yesterday_does_not_cut_the_others(nodes, make_node):  # noqa: F811
+def test_broker_restored_from_an_old_backup_does_not_truncate_other_replicas(nodes, make_node):  # noqa: F811
     servers = ",".join(server.split("@")[1] for server in nodes[0].settings["controller.quorum.voters"].split(","))
-    # No controller: what a voter forgets may have been committed by its vote.
+    # The victim is not a controller, because metadata that a voter loses may have been committed with its vote.
     victim = make_node(controller_quorum_bootstrap_servers=servers)
     victim.start()
     everybody = [*nodes, victim]
@@ -159,7 +162,7 @@ def test_a_broker_that_comes_back_as_it_was_yesterday_does_not_cut_the_others(no
     assert len(read(addresses(everybody), "t")) == 200
 
 
-def test_a_log_that_lost_its_only_segment_is_not_taken_for_an_empty_one(make_broker):
+def test_log_that_lost_its_only_segment_is_not_treated_as_empty(make_broker):
     broker = make_broker()
     admin = AdminClient({"bootstrap.servers": broker.address})
     for made in admin.create_topics([NewTopic("t", 1, 1), NewTopic("empty", 1, 1)]).values():
@@ -173,7 +176,7 @@ def test_a_log_that_lost_its_only_segment_is_not_taken_for_an_empty_one(make_bro
     assert "0-9" in martlet("cluster", "health", "-b", broker.address).stdout
 
 
-def test_a_log_without_the_id_of_its_topic_gets_it(make_broker):
+def test_missing_partition_metadata_file_is_recreated(make_broker):
     broker = make_broker()
     fill(broker.address, "t", count=10)
     broker.stop()
@@ -184,7 +187,7 @@ def test_a_log_without_the_id_of_its_topic_gets_it(make_broker):
     assert len(read(broker.address, "t")) == 10 and file.read_text() == content
 
 
-def test_a_damaged_log_is_filled_anew_from_its_leader(nodes):  # noqa: F811
+def test_corrupt_replica_is_rebuilt_from_its_leader(nodes):  # noqa: F811
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     make(nodes, "t", min_insync_replicas="2")
