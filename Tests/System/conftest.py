@@ -25,7 +25,7 @@ def pytest_collection_modifyitems(items):
 
 @pytest.fixture
 def make_broker_on():
-    """Makes brokers on given folders; they are killed when the test ends."""
+    """Returns a factory that starts a broker on a given data directory. The brokers are killed when the test ends."""
     made = []
 
     def make(folder, *settings, environment=None):
@@ -41,7 +41,7 @@ def make_broker_on():
 
 @pytest.fixture
 def make_broker(make_broker_on, tmp_path):
-    """Makes brokers on folders of their own."""
+    """Returns a factory that starts each broker on a new data directory."""
     count = 0
 
     def make(*settings):

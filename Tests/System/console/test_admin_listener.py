@@ -1,4 +1,4 @@
-"""Metrics and health by HTTP, as Prometheus, Kubernetes and browsers ask for them."""
+"""The HTTP metrics and health endpoints, as used by Prometheus, Kubernetes and browsers."""
 import gzip
 import os
 import select
@@ -16,7 +16,7 @@ def port(make_broker):
     return admin_port(make_broker(SETTING))
 
 
-def test_the_page_has_the_exact_types_that_prometheus_wants(port):
+def test_metrics_use_the_content_types_prometheus_expects(port):
     status, headers, text = ask(port, "/metrics")
     assert status == 200 and headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
     assert b"# TYPE martlet_connections gauge\nmartlet_connections " in text
@@ -26,12 +26,12 @@ def test_the_page_has_the_exact_types_that_prometheus_wants(port):
     assert headers["Content-Encoding"] == "gzip" and gzip.decompress(text).endswith(b"\n# EOF\n")
 
 
-def test_a_head_request_gets_the_headers_alone(port):
+def test_head_request_returns_only_headers(port):
     status, headers, text = ask(port, "/metrics", method="HEAD")
     assert status == 200 and int(headers["Content-Length"]) > 1000 and text == b""
 
 
-def test_what_the_listener_refuses_it_refuses_with_the_right_status(port):
+def test_invalid_requests_get_the_right_http_status(port):
     assert ask(port, "/nothing")[0] == 404
     status, headers, _ = ask(port, "/metrics", method="POST")
     assert status == 405 and headers["Allow"] == "GET, HEAD"
@@ -41,20 +41,20 @@ def test_what_the_listener_refuses_it_refuses_with_the_right_status(port):
     assert ask(port, "/metrics", {"Content-Length": "2000000"}, method="POST")[0] == 413
 
 
-def test_clients_that_send_nothing_make_room_for_others(port):
-    """Kubernetes restarts a node whose liveness probe waits."""
+def test_idle_connections_are_evicted_for_new_clients(port):
+    """Kubernetes restarts a node whose liveness probe hangs."""
     silent = [socket.create_connection(("127.0.0.1", port), timeout=30) for _ in range(300)]
     for _ in range(3):
         assert ask(port, "/healthz/live")[0] == 200
         assert silent.pop(0).recv(100).startswith(b"HTTP/1.1 408 ")
-    # Of the last ones, whoever asks now is served.
+    # The newest idle connections are still served when they send a request.
     silent[-1].sendall(b"GET /healthz/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
     assert silent[-1].recv(100).startswith(b"HTTP/1.1 200 ")
     for client in silent:
         client.close()
 
 
-def test_what_a_client_sends_during_its_response_has_a_limit(make_broker):
+def test_input_is_bounded_while_a_response_is_being_sent(make_broker):
     broker = make_broker(SETTING, "message.max.bytes=20000000")
     subprocess.run([BINARY, "topic", "create", "films", "-b", broker.address], check=True, capture_output=True)
     subprocess.run([BINARY, "produce", "films", "--partition", "0", "-b", broker.address], input=b"x" * 16_000_000, check=True,
@@ -65,7 +65,7 @@ def test_what_a_client_sends_during_its_response_has_a_limit(make_broker):
         client.connect(("127.0.0.1", port))
         client.sendall(b"GET /console/record?name=films&partition=0&offset=0&file=1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert client.recv(12) == b"HTTP/1.1 200"
-        # The response does not fit into the buffers of the system, and nobody reads on.
+        # The response does not fit in the socket buffers, and the client has stopped reading.
         sent = 0
         while sent < 200_000_000 and select.select([], [client], [], 3)[1]:
             sent += client.send(b"x" * 65536, socket.MSG_DONTWAIT)
@@ -73,7 +73,7 @@ def test_what_a_client_sends_during_its_response_has_a_limit(make_broker):
     assert ask(port, "/healthz/live")[0] == 200
 
 
-def test_a_node_that_serves_is_ready_and_one_that_stands_still_is_not_live(make_broker):
+def test_running_node_is_ready_live_and_started(make_broker):
     broker = make_broker(SETTING)
     port = admin_port(broker)
     until(lambda: ask(port, "/healthz/ready")[0] == 200)
@@ -86,7 +86,7 @@ def probe(port, *arguments):
                           capture_output=True, text=True)
 
 
-def test_the_command_asks_one_node(make_broker):
+def test_health_command_probes_a_single_node(make_broker):
     broker = make_broker(SETTING)
     port = admin_port(broker)
     until(lambda: probe(port).returncode == 0)
@@ -102,7 +102,7 @@ def test_the_command_asks_one_node(make_broker):
     assert probe(port).returncode == 1
 
 
-def test_the_default_port_may_be_in_use_and_one_that_was_asked_for_may_not(make_broker, tmp_path):
+def test_port_conflict_is_fatal_only_for_an_explicitly_configured_port(make_broker, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
         done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
@@ -117,7 +117,7 @@ def test_the_default_port_may_be_in_use_and_one_that_was_asked_for_may_not(make_
     assert silent.log.read_text().count("serves metrics") <= 1
 
 
-def test_a_full_disk_is_not_ready_and_live(make_broker):
+def test_node_with_a_full_disk_is_live_but_not_ready(make_broker):
     broker = make_broker(SETTING, "martlet.disk.reserve.bytes=9000000000000000000")
     port = admin_port(broker)
     status, _, text = until(lambda: (a := ask(port, "/healthz/ready")) and b"full" in a[2] and a)
@@ -125,7 +125,7 @@ def test_a_full_disk_is_not_ready_and_live(make_broker):
     assert ask(port, "/healthz/live")[0] == 200
 
 
-def test_a_node_without_its_quorum_is_live_and_not_ready(make_node):  # noqa: F811
+def test_node_without_a_quorum_is_live_but_not_ready(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
     node = make_node(controllers[0], controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0")

@@ -1,4 +1,4 @@
-"""The console, as people use it in a browser, and what keeps others out of it."""
+"""The web console: user workflows in a browser, and access control."""
 import json
 import os
 import re
@@ -19,9 +19,9 @@ from share_groups import SETTINGS as SHARE_SETTINGS
 from share_groups import produce, share_consumer
 from tls_fixtures import certificates, make_secured  # noqa: F401
 
-# What people do, at the keyboard alone
+# Keyboard-only workflows
 
-def test_every_screen_opens_without_a_complaint_of_the_browser(shop, browser):
+def test_every_page_opens_without_browser_errors(shop, browser):
     screens = {
         "": "All is well", "topics": "orders.dlq", "new-topic": "Replicas of each", "topic?name=orders": "order 999",
         "topic-partitions?name=orders": "in sync", "topic-groups?name=orders": "billing",
@@ -51,7 +51,7 @@ def test_every_screen_opens_without_a_complaint_of_the_browser(shop, browser):
     assert browser.complaints() == []
 
 
-def test_a_new_user_finds_why_a_group_is_behind_and_moves_its_offsets_by_keyboard(shop, browser):
+def test_diagnose_group_lag_and_reset_offsets_by_keyboard(shop, browser):
     browser.open(shop.console)
     assert "billing" in browser.text()
     browser.tab_to("billing")
@@ -73,28 +73,28 @@ def test_a_new_user_finds_why_a_group_is_behind_and_moves_its_offsets_by_keyboar
     assert [line.split()[3] for line in run(shop, "offsets", "-g", "billing", "--no-headers").splitlines()] == ["0", "0", "0"]
 
 
-def test_a_record_leads_to_its_neighbours_over_the_markers_of_transactions(shop):
+def test_record_navigation_skips_transaction_markers(shop):
     run(shop, "topic", "create", "ledger", "--partitions", "1")
     run(shop, "produce", "ledger", "--transactional-id", "books", "--commit-every", "1", input="first\nsecond\n")
 
-    def neighbour(offset, title):
+    def linked_offset(offset, title):
         page = ask(port(shop), f"/console/record?name=ledger&partition=0&offset={offset}")[2].decode()
         link = re.search(rf'href="[^"]+offset=(\d+)">{title}</a>', page)
         return link and int(link[1])
 
-    # A page looks for the older record only for a moment.
+    # The page's search for the previous record has a short time limit, so retry.
     wanted = {(0, "Older"): None, (0, "Newer"): 2, (2, "Older"): 0, (2, "Newer"): None}
-    until(lambda: {link: neighbour(*link) for link in wanted} == wanted, 60, "each record leads to its neighbour")
+    until(lambda: {link: linked_offset(*link) for link in wanted} == wanted, 60, "each record leads to its neighbour")
     until(lambda: re.search(r">books</a>.*?>committed<", ask(port(shop), "/console/transactions")[2].decode()), 60,
           "the end of the transaction is called committed")
 
 
-def test_a_record_that_cannot_be_written_stays_in_its_form(shop):
+def test_produce_form_keeps_its_input_after_an_error(shop):
     status, _, text = post(shop, "topic-produce?name=orders", value="typed at length", partition=9)
     assert status == 200 and "typed at length" in text and "no partition 9" in text
 
 
-def test_a_dead_letter_goes_back_by_keyboard(shop, browser):
+def test_redrive_a_dead_letter_by_keyboard(shop, browser):
     browser.open(shop.console + "topics")
     browser.press("/")
     browser.write("dlq")
@@ -110,7 +110,7 @@ def test_a_dead_letter_goes_back_by_keyboard(shop, browser):
     found = [json.loads(line) for line in run(shop, "consume", "orders", "--offset", "start", "-e", "-o", "json").splitlines()]
     copies = [line for line in found if line["value"] == "order 7"]
     assert len(copies) == 2 and [copy["headers"] for copy in copies] == [[{"key": "trace", "value": "00007"}]] * 2
-    # It is not put back twice, whichever button comes next.
+    # No later action redrives the record a second time.
     browser.tab_to("Back to the dead letters")
     browser.press_and_wait()
     assert "No dead letter waits here." in browser.text()
@@ -122,29 +122,29 @@ def test_a_dead_letter_goes_back_by_keyboard(shop, browser):
     assert run(shop, "consume", "orders", "--offset", "start", "-e", "-f", "%s\n").splitlines().count("order 7") == 2
 
 
-def test_dead_letters_that_came_back_one_by_one_do_not_count_for_the_next_command(shop):
+def test_redrive_limit_excludes_individually_redriven_records(shop):
     lines = [record(f"late {number}", **{"__dlq.errors.topic": "orders"}) for number in range(1, 4)]
     run(shop, "produce", "orders.dlq", "--input", "json", input="\n".join(lines))
     assert post(shop, "record?name=orders.dlq&partition=0&offset=1", action="back")[0] == 200
 
-    def came_back():
+    def redrive_counts():
         values = run(shop, "consume", "orders", "--offset", "start", "-e", "-f", "%s\n").splitlines()
         return [values.count("order 7") - 1] + [values.count(f"late {number}") for number in range(1, 4)]
 
-    assert came_back() == [0, 1, 0, 0]
-    # The group that keeps the marks reads nothing, so it is not behind.
+    assert redrive_counts() == [0, 1, 0, 0]
+    # The internal group that tracks redriven records consumes nothing, so it is not shown as lagging.
     assert "orders.dlq.redrive" in run(shop, "group", "list", "--internal")
     assert b"billing" in ask(port(shop), "/console/groups")[2]
     for screen in ["", "groups", "topic-groups?name=orders.dlq"]:
         status, _, page = ask(port(shop), f"/console/{screen}")
         assert status == 200 and b"group?name=orders.dlq.redrive" not in page, screen
     run(shop, "dlq", "redrive", "orders.dlq", "-n", "2", "--execute")
-    assert came_back() == [1, 1, 1, 0]
+    assert redrive_counts() == [1, 1, 1, 0]
     run(shop, "dlq", "redrive", "orders.dlq", "-n", "1", "--execute")
-    assert came_back() == [1, 1, 1, 1]
+    assert redrive_counts() == [1, 1, 1, 1]
 
 
-def test_a_share_group_says_what_its_records_wait_for_and_its_dead_letters_come_back(make_broker, browser):
+def test_share_group_pages_show_record_states_and_redrive_dead_letters(make_broker, browser):
     broker = make_broker(SETTING, *SHARE_SETTINGS)
     console = f"http://127.0.0.1:{admin_port(broker)}/console/"
     run(broker, "topic", "create", "jobs", "--partitions", "1")
@@ -160,11 +160,11 @@ def test_a_share_group_says_what_its_records_wait_for_and_its_dead_letters_come_
     consumer.acknowledge(taken[1], AcknowledgeType.RELEASE)
     consumer.commit_sync(10)
 
-    def is_there():
+    def is_shown():
         browser.open(console + "share-group?name=workers")
         return "its next try in 59m" in browser.text() or "its next try in 1h" in browser.text()
 
-    until(is_there, 60, "the page names the delayed record")
+    until(is_shown, 60, "the page names the delayed record")
     facts = browser.run("Object.fromEntries([...document.querySelectorAll('dl div')].map(d => "
                         "[d.querySelector('dt').innerText, d.querySelector('dd').innerText]))")
     assert facts["Delayed"] == "1" and facts["Members"] == "1" and int(facts["Unacked"]) == len(taken) - 2, facts
@@ -190,7 +190,7 @@ def test_a_share_group_says_what_its_records_wait_for_and_its_dead_letters_come_
     until(lambda: browser.open(console + "share-group?name=workers") or "Nobody works." in browser.text(), 60)
 
 
-def test_offsets_of_a_group_with_members_move_too(shop):
+def test_reset_offsets_of_a_group_with_active_members(shop):
     consumer = Consumer({"bootstrap.servers": shop.address, "group.id": "busy", "auto.offset.reset": "earliest",
                          "session.timeout.ms": 6000, "heartbeat.interval.ms": 300, "auto.commit.interval.ms": 200})
     consumer.subscribe(["orders"])
@@ -212,7 +212,7 @@ def test_offsets_of_a_group_with_members_move_too(shop):
     consumer.close()
 
 
-def test_one_dead_letter_goes_back_from_the_list(shop, browser):
+def test_redrive_a_single_dead_letter_from_the_list(shop, browser):
     browser.open(shop.console + "dead-letters?name=orders.dlq")
     assert browser.text().index("Put all 1 back") < browser.text().index("no price"), "the button for all stands above the rows"
     browser.tab_to("Put offset 0 back")
@@ -227,8 +227,8 @@ def committed(broker, group, partition):
     return next(int(row[3]) for row in rows if int(row[2]) == partition)
 
 
-def test_an_old_preview_takes_no_group_back(shop):
-    """The group has read beyond the record that somebody wanted to leave out."""
+def test_stale_reset_preview_does_not_rewind_the_group(shop):
+    """Since the preview, the group has consumed past the record that the operator wanted to skip."""
     run(shop, "group", "reset", "billing", "orders:1", "--to-offset", "7", "--execute")
     page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
     form = dict(re.findall(r'name="(moves|seen)" value="([^"]*)"', page))
@@ -239,18 +239,18 @@ def test_an_old_preview_takes_no_group_back(shop):
     assert "the group had read further meanwhile" in ask(port(shop), "/console/group?name=billing&moved=0&passed=1")[2].decode()
 
 
-def test_a_marker_of_a_transaction_is_nothing_to_read(shop):
+def test_transaction_marker_does_not_count_as_lag(shop):
     run(shop, "topic", "create", "paid")
     run(shop, "produce", "paid", "--transactional-id", "shop", input="1\n2\n")
     run(shop, "group", "reset", "auditors", "paid", "--to-offset", "2", "--execute")
-    # The marker is written after the producer has its response.
+    # The marker is written after the producer receives its response.
     row = until(lambda: (found := run(shop, "offsets", "-g", "auditors", "--no-headers").split())[4] == "3" and found, 60)
     assert row[3:6] == ["2", "3", "0"]
     assert "Up to date." in ask(port(shop), "/console/group?name=auditors")[2].decode()
 
 
-def test_a_record_that_stops_a_consumer_is_named(shop):
-    """One member has nothing to read, and the other one fails at the same record again and again."""
+def test_group_page_identifies_the_record_that_blocks_a_consumer(shop):
+    """One member has nothing to consume, and the other repeatedly fails on the same record."""
     run(shop, "topic", "create", "bills", "--partitions", "2")
     run(shop, "produce", "bills", "-p", "1", input="".join(f"{number}\n" for number in range(20)))
     consumers = [Consumer({"bootstrap.servers": shop.address, "group.id": "printers", "auto.offset.reset": "earliest",
@@ -258,7 +258,7 @@ def test_a_record_that_stops_a_consumer_is_named(shop):
     for consumer in consumers:
         consumer.subscribe(["bills"])
 
-    def verdict():
+    def page_shows_blocking_record():
         for consumer in consumers:
             message = consumer.poll(0.1)
             if message and message.offset() == 7:
@@ -268,13 +268,13 @@ def test_a_record_that_stops_a_consumer_is_named(shop):
         page = ask(port(shop), "/console/group?name=printers")[2].decode()
         return "stands still" in page and "bills-1 offset 7</a>, or soon after it" in page
 
-    until(verdict, 120, "the page names the record")
+    until(page_shows_blocking_record, 120, "the page names the record")
     for consumer in consumers:
         consumer.close()
 
 
-def test_a_hanging_member_is_named_and_does_not_keep_others_from_a_move_of_offsets(shop):
-    """It commits each record, and hangs at one of them; nobody but it knows at which."""
+def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
+    """The member commits every record and then hangs on one. Only the member knows which record that is."""
     run(shop, "topic", "create", "bills", "--partitions", "4")
     for partition in range(4):
         run(shop, "produce", "bills", "-p", str(partition), input="".join(f"{number}\n" for number in range(20)))
@@ -292,27 +292,27 @@ def test_a_hanging_member_is_named_and_does_not_keep_others_from_a_move_of_offse
 
     seen = set()
 
-    def have_begun():
+    def both_are_consuming():
         for consumer in (hung, healthy):
             message = read(consumer)
             seen.update([message.partition()] if message else [])
         return len(hung.assignment()) == len(healthy.assignment()) == 2 and seen == set(range(4))
 
-    until(have_begun, 60, "both members read")
+    until(both_are_consuming, 60, "both members read")
     places = {place.partition for place in hung.assignment()}
     for partition in range(4):
         run(shop, "produce", "bills", "-p", str(partition), input="".join(f"{number}\n" for number in range(5)))
 
-    def hanging():
+    def page_with_hung_member():
         read(healthy)
         page = ask(port(shop), "/console/group?name=printers")[2].decode()
         named = {int(number) for number in re.findall(r">bills-(\d) offset \d+</a>", page)}
         return "hung-printer stands still" in page and named == places and page
 
-    found = until(hanging, 60, "the page names the member with its partitions")
+    found = until(page_with_hung_member, 60, "the page names the member with its partitions")
     assert "one of these records" in found and re.search(r"since\s<time.*?, for \d\d(\.\d)?s", found)
-    told = subprocess.run([str(BINARY), "group", "explain", "printers", "-b", shop.address], capture_output=True, text=True)
-    assert "hung-printer at 127.0.0.1 has committed nothing" in told.stderr
+    explained = subprocess.run([str(BINARY), "group", "explain", "printers", "-b", shop.address], capture_output=True, text=True)
+    assert "hung-printer at 127.0.0.1 has committed nothing" in explained.stderr
     result = []
     moves = "\n".join(f"{partition} 24 bills" for partition in range(4))
     thread = threading.Thread(target=lambda: result.append(post(shop, "group-offsets?name=printers", moves=moves)))
@@ -323,15 +323,15 @@ def test_a_hanging_member_is_named_and_does_not_keep_others_from_a_move_of_offse
     page = ask(port(shop), "/console/group?name=printers&moved=4&removed=1")[2].decode()
     assert "4 offsets moved." in page and "hung-printer" in page.split("and was removed")[0]
 
-    def has_all():
+    def has_read_all_partitions():
         last.append(read(healthy))
         return {(m.partition(), m.offset()) for m in last if m and not m.error()} >= {(number, 24) for number in range(4)}
 
-    until(has_all, 60, "the healthy member reads all partitions")
+    until(has_read_all_partitions, 60, "the healthy member reads all partitions")
     healthy.close()
 
 
-def test_members_that_fail_again_and_again_at_a_record_are_no_idle_group(shop):
+def test_group_with_crash_looping_members_is_not_shown_as_idle(shop):
     run(shop, "topic", "create", "bills", "--partitions", "2")
     run(shop, "produce", "bills", "-p", "1", input="".join(f"{number}\n" for number in range(20)))
     for _ in range(3):
@@ -345,21 +345,21 @@ def test_members_that_fail_again_and_again_at_a_record_are_no_idle_group(shop):
     assert "Members fail again and again." in page and "bills-1 offset 7</a>, or soon after it" in page
 
 
-def test_a_group_goes_on_at_an_offset(shop):
+def test_preview_a_reset_to_a_specific_offset(shop):
     page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&offset=7&preview=1")[2].decode()
     assert re.search(r'name="moves" value="([^"]*)"', page)[1] == "1 7 orders"
 
 
-def test_one_record_of_one_partition_can_be_left_out(shop):
+def test_preview_skipping_one_record_of_one_partition(shop):
     page = ask(port(shop), "/console/group-offsets?name=billing&topic=orders&partition=1&to=shift&shift=1")[2].decode()
     before = {line.split()[2]: int(line.split()[3].replace("-", "0"))
               for line in run(shop, "offsets", "-g", "billing", "--no-headers").splitlines()}
     assert re.search(r'name="moves" value="([^"]*)"', page)[1] == f"1 {before.get('1', 0) + 1} orders"
 
 
-# Searching
+# Search
 
-def test_a_search_shows_its_progress_and_ends_with_its_page(make_broker, browser):
+def test_search_shows_progress_and_stops_when_its_page_is_left(make_broker, browser):
     count = 1_000_000 if FULL else 100_000
     broker = make_broker(SETTING)
     console = f"http://127.0.0.1:{admin_port(broker)}/console/"
@@ -369,7 +369,7 @@ def test_a_search_shows_its_progress_and_ends_with_its_page(make_broker, browser
     browser.open(console + "topic?name=logs&text=needle")
     until(lambda: "Searched all" in browser.text(), 300, "the search comes to its end")
     assert "the needle" in browser.text() and f"{count + 1:,} records" in browser.text()
-    # Another search is left before its end; the broker then gets no more fetches.
+    # Navigate away from a second search before it finishes. The broker must receive no more fetches.
     browser.run("location.href = 'topic?name=logs&text=nothing-like-this'")
     until(lambda: "Searched" in browser.text(), 60)
     browser.open(console + "topics")
@@ -383,10 +383,10 @@ def test_a_search_shows_its_progress_and_ends_with_its_page(make_broker, browser
     assert fetches() == before
 
 
-def test_a_search_finds_by_key_header_time_and_partition(shop):
+def test_search_filters_by_key_header_time_and_partition(shop):
     def found(**query):
         pages = [ask(port(shop), "/console/topic?" + urllib.parse.urlencode({"name": "orders", **query}))[2].decode()]
-        # A page searches for a short time, and a browser asks for the rest.
+        # Each request searches for a limited time, and the browser then requests the continuation.
         while more := re.search(r'data-goes-on data-next="([^"]+)"', pages[-1]):
             pages.append(ask(port(shop), "/console/topic" + more[1].replace("&amp;", "&"))[2].decode())
         return re.findall(r'<span class="data">(order \d+)</span>', "".join(pages))
@@ -398,8 +398,8 @@ def test_a_search_finds_by_key_header_time_and_partition(shop):
     assert found(header="missing") == [] and "no partition" in ask(port(shop), "/console/topic?name=orders&partition=9")[2].decode()
 
 
-def test_a_search_gets_only_the_batches_with_a_match(make_broker):
-    """The broker looks through the others itself."""
+def test_search_fetches_only_matching_batches(make_broker):
+    """The broker filters out the other batches."""
     broker = make_broker(SETTING)
     run(broker, "topic", "create", "logs", "--partitions", "2")
     lines = [f"line {number} {'x' * 100}" for number in range(50_000)]
@@ -410,7 +410,7 @@ def test_a_search_gets_only_the_batches_with_a_match(make_broker):
         return int(found[0]) if found else 0
 
     assert run(broker, "topic", "grep", "logs", "the needle", "-f", "%s\n") == "the needle\n"
-    # A batch has at most 1 MiB, and so much only where the machine was busy.
+    # A batch is at most 1 MiB, and reaches that size only on a busy machine.
     assert sent() < 1_100_000, "of more than 5 MB"
     assert len(run(broker, "topic", "grep", "logs", "99 x", "-f", "%s\n").splitlines()) == 500
     pages = [ask(port(broker), "/console/topic?name=logs&text=the+needle")[2]]
@@ -419,8 +419,8 @@ def test_a_search_gets_only_the_batches_with_a_match(make_broker):
     assert sum(page.count(b'<span class="data">the needle') for page in pages) == 1
 
 
-def test_a_search_request_names_each_partition_once(shop):
-    """Each name costs the broker a read."""
+def test_search_request_rejects_duplicate_partitions(shop):
+    """Each partition entry costs the broker a read."""
 
     def text(value):
         return struct.pack(">h", len(value)) + value
@@ -438,14 +438,14 @@ def test_a_search_request_names_each_partition_once(shop):
     assert error(b"block=0:0:9", b"block=0:0:9") == 3, "UNKNOWN_TOPIC_OR_PARTITION"
 
 
-def test_an_address_with_folders_leads_to_a_page(make_broker):
+def test_nested_url_path_redirects_to_a_page(make_broker):
     admin = admin_port(make_broker(SETTING))
     for address, target in (("groups/billing", "../groups"), ("a/b/c", "../../"), ("topics/", "../topics")):
         status, headers, _ = ask(admin, f"/console/{address}")
         assert status in (302, 303) and {name.lower(): value for name, value in headers.items()}["location"] == target
 
 
-def test_an_address_with_impossible_numbers_is_harmless(shop):
+def test_out_of_range_url_parameters_are_harmless(shop):
     run(shop, "topic", "delete-records", "orders", "--before", "10", "--execute", check=False)
     for query in ["searched=9223372036854775807", "at=0.-1y2p0ij32e8e8", "at=0.1y2p0ij32e8e7,1.zz", "want=-9223372036854775808",
                   "page=9223372036854775807", "from=99999999999999999999", "partition=-1", "partition=2147483648"]:
@@ -458,10 +458,10 @@ def test_an_address_with_impossible_numbers_is_harmless(shop):
 
 # Clients
 
-def test_people_see_who_is_connected_and_close_a_connection(shop, browser):
+def test_list_clients_and_close_a_connection(shop, browser):
     consumer = Consumer({"bootstrap.servers": shop.address, "group.id": "g", "client.id": "till-7"})
     consumer.subscribe(["orders"])
-    # By then it has exchanged its first connection for those that stay.
+    # Once it has joined, the consumer has replaced its bootstrap connection with long-lived ones.
     until(lambda: consumer.poll(0.1) or consumer.assignment(), 60, "the consumer is a member")
     browser.open(shop.console + "clients?q=till")
     assert "till-7" in browser.text() and "confluent-kafka" in browser.text()
@@ -473,7 +473,7 @@ def test_people_see_who_is_connected_and_close_a_connection(shop, browser):
     consumer.close()
 
 
-def test_the_metrics_of_clients_show_as_last_values(shop, browser):
+def test_client_metrics_page_shows_the_latest_values(shop, browser):
     assert post(shop, "client-metrics", action="set", name="all", interval="1s", match="client_id=(shop|<).*")[0] == 303
     assert post(shop, "client-metrics", action="set", name="wrong", interval="1s", match="colour=red")[0] == 400
     producers = [Producer({"bootstrap.servers": shop.address, "client.id": name}) for name in ("shop-1", "other", MARKUP)]
@@ -481,11 +481,11 @@ def test_the_metrics_of_clients_show_as_last_values(shop, browser):
         producer.produce("orders", b"x")
         producer.flush(30)
 
-    def is_there():
+    def is_shown():
         browser.open(shop.console + "client-metrics")
         return browser.text().count("UTC") == 2
 
-    until(is_there, 60, "both clients have sent metrics")
+    until(is_shown, 60, "both clients have sent metrics")
     assert "shop-1" in browser.text() and MARKUP in browser.text() and "other" not in browser.text()
     assert not browser.run("window.isBroken || document.querySelector('img, main script')")
     browser.tab_to("shop-1")
@@ -496,13 +496,13 @@ def test_the_metrics_of_clients_show_as_last_values(shop, browser):
     assert "Clients are not asked" in ask(port(shop), "/console/client-metrics")[2].decode()
 
 
-def test_the_pause_of_a_group_is_found_by_its_name(shop):
+def test_group_pause_event_is_found_by_group_name(shop):
     run(shop, "group", "pause", "billing")
     found = until(lambda: "paused" in (page := ask(port(shop), "/console/events?q=billing")[2].decode()) and page)
     assert "martlet.paused" not in found
 
 
-def test_changes_of_the_cluster_are_listed_with_new_values(shop):
+def test_events_page_lists_cluster_changes_with_new_values(shop):
     run(shop, "topic", "delete", "orders.dlq", "--yes")
     run(shop, "topic", "set", "orders", "retention.ms=86400000")
     page = ask(port(shop), "/console/events")[2].decode()
@@ -512,7 +512,7 @@ def test_changes_of_the_cluster_are_listed_with_new_values(shop):
 
 
 @pytest.mark.skipif(not FULL, reason="takes 10,000 topics")
-def test_ten_thousand_topics_open_within_300_ms(make_broker):
+def test_list_of_ten_thousand_topics_loads_within_300_ms(make_broker):
     broker = make_broker(SETTING)
     for start in range(0, 10_000, 500):
         run(broker, "topic", "create", *[f"topic-{number:05}" for number in range(start, start + 500)])
@@ -525,9 +525,9 @@ def test_ten_thousand_topics_open_within_300_ms(make_broker):
     assert sorted(times)[2] < 0.3, times
 
 
-# What others write stays text
+# HTML escaping
 
-def test_names_and_records_like_markup_stay_text(shop, browser):
+def test_markup_in_names_and_records_is_escaped(shop, browser):
     run(shop, "produce", "orders", "--input", "json", input=record(MARKUP, MARKUP, **{MARKUP: MARKUP}))
     consumer = Consumer({"bootstrap.servers": shop.address, "group.id": MARKUP, "client.id": MARKUP,
                          "auto.offset.reset": "earliest"})
@@ -547,10 +547,10 @@ def test_names_and_records_like_markup_stay_text(shop, browser):
     consumer.close()
 
 
-# Who may come in
+# Access control
 
 
-def test_a_form_of_another_origin_is_refused(shop):
+def test_cross_origin_form_is_rejected(shop):
     for headers in [{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}, {"Origin": "http://elsewhere.example"}, {}]:
         assert post(shop, "new-topic", headers, topic="foreign")[0] == 403, headers
     assert post(shop, "new-topic", topic="foreign", token="guessed")[0] == 403
@@ -559,7 +559,7 @@ def test_a_form_of_another_origin_is_refused(shop):
     assert "own" in run(shop, "topic", "list")
 
 
-def test_pages_have_the_headers_that_protect_them(shop):
+def test_pages_have_security_headers(shop):
     status, headers, _ = ask(port(shop), "/console/")
     assert status == 200 and headers["X-Content-Type-Options"] == "nosniff" and headers["Cache-Control"] == "no-store"
     assert "frame-ancestors 'none'" in headers["Content-Security-Policy"] and "unsafe" not in headers["Content-Security-Policy"]
@@ -567,15 +567,15 @@ def test_pages_have_the_headers_that_protect_them(shop):
     assert ask(port(shop), "/")[1]["Location"] == "console/"
 
 
-def test_a_browser_keeps_the_style_sheet(shop):
+def test_stylesheet_is_cacheable(shop):
     tag = ask(port(shop), "/console/console.css")[1]["ETag"]
     status, headers, text = ask(port(shop), "/console/console.css", {"If-None-Match": tag})
     assert status == 304 and text == b"" and headers["Content-Length"] is None
 
 
 @pytest.mark.release
-def test_forms_work_by_plain_http_from_another_machine(make_broker):
-    """There browsers do not say whether a request comes from the same site, only its origin."""
+def test_forms_work_over_plain_http_from_a_remote_host(make_broker):
+    """In an insecure context, browsers send only the Origin header and omit Sec-Fetch-Site."""
     broker = make_broker(SETTING, "advertised.listeners=PLAINTEXT://shop.test:9092")
     browser = Browser("--host-resolver-rules=MAP * 127.0.0.1")
     try:
@@ -588,7 +588,7 @@ def test_forms_work_by_plain_http_from_another_machine(make_broker):
         browser.close()
 
 
-def test_people_log_in_and_have_their_own_rights_alone(guarded):
+def test_logged_in_users_have_only_their_own_permissions(guarded):
     assert ask(port(guarded), "/console/topics")[1]["Location"] == "login?next=topics"
     status, _, text, cookie = log_in(guarded, "alice", "wrong")
     assert status == 403 and "is wrong" in text and not cookie
@@ -608,7 +608,7 @@ def test_people_log_in_and_have_their_own_rights_alone(guarded):
     assert post(guarded, "clients", cookie=cookie, action="close", broker=1, number=1)[0] == 403
     assert post(guarded, "logout", cookie=cookie)[0] == 303
     assert ask(port(guarded), "/console/topics", {"Cookie": cookie})[0] == 303
-    # Whoever looks after the rules sees what was refused, and why.
+    # An ACL administrator can see which requests were denied, and why.
     cookie = log_in(guarded, "admin", "top-secret")[3]
     page = ask(port(guarded), "/console/access", {"Cookie": cookie})[2].decode()
     link = re.search(r'User:alice.*?delete topic orders.*?href="([^"]+)">Why\?', page, re.S)[1].replace("&amp;", "&")
@@ -616,13 +616,13 @@ def test_people_log_in_and_have_their_own_rights_alone(guarded):
     assert "<strong>No:</strong> User:alice, delete topic orders" in answer
 
 
-def test_a_login_leads_nowhere_else(guarded):
+def test_login_has_no_open_redirect(guarded):
     for place in ["//elsewhere.example", "https://elsewhere.example/x", "/metrics", "topics\r\nX: y", "javascript:alert(1)"]:
         status, headers, _ = post(guarded, "login", user="alice", password="a-secret", next=place)
         assert status == 303 and headers["Location"] == "./", place
 
 
-def test_refused_logins_take_longer_and_longer(guarded):
+def test_failed_logins_are_increasingly_delayed(guarded):
     def seconds():
         begin = time.monotonic()
         assert log_in(guarded, "alice", "wrong")[0] == 403
@@ -632,30 +632,30 @@ def test_refused_logins_take_longer_and_longer(guarded):
     assert times[4] > 3.5 and times[0] < 3
 
 
-def test_the_console_connects_to_a_listener_with_tls(make_secured, certificates):  # noqa: F811
-    """Without a trust store it trusts the certificate of the broker alone."""
+def test_console_connects_to_a_tls_listener(make_secured, certificates):  # noqa: F811
+    """Without a truststore, the console trusts only the broker's own certificate."""
     for settings in [(), (f"ssl.truststore.location={certificates}/ca.pem",)]:
         broker = make_secured(SETTING, "martlet.console.listener=SSL", *settings)
         assert b"New topic" in ask(port(broker), "/console/topics")[2]
 
 
-def test_an_open_address_has_no_console_unless_somebody_wants_it(make_broker):
+def test_console_on_a_wildcard_address_requires_opt_in(make_broker):
     closed = make_broker("martlet.admin.listener=http://0.0.0.0:0")
     number = int(until(lambda: re.search(r"address=http://0\.0\.0\.0:(\d+)", closed.log.read_text()), 30)[1])
     status, _, text = ask(number, "/console/")
     assert status == 503 and b"martlet.console=all" in text and ask(number, "/metrics")[0] == 200
 
 
-def test_the_console_can_be_turned_off(make_broker):
+def test_console_can_be_disabled(make_broker):
     assert ask(admin_port(make_broker(SETTING, "martlet.console=off")), "/console/")[0] == 404
 
 
-def test_a_producer_does_not_wait_for_searches(shop):
-    """Searches run meanwhile, one after the other; the time of a record stays that of a broker at rest."""
-    over = threading.Event()
+def test_searches_do_not_block_producers(shop):
+    """While searches run back to back, produce latency stays close to that of an idle broker."""
+    stopped = threading.Event()
 
     def search():
-        while not over.is_set():
+        while not stopped.is_set():
             ask(port(shop), "/console/topic?name=orders&text=nothing-like-this")
 
     producer = Producer({"bootstrap.servers": shop.address, "linger.ms": 0})
@@ -674,6 +674,6 @@ def test_a_producer_does_not_wait_for_searches(shop):
     thread = threading.Thread(target=search)
     thread.start()
     busy = median()
-    over.set()
+    stopped.set()
     thread.join()
     assert busy < alone * 5 + 0.005, (alone, busy)

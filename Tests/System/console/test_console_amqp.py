@@ -1,4 +1,4 @@
-"""The console's pages for queues, exchanges and the clients of AMQP."""
+"""The console pages for queues, exchanges and AMQP clients."""
 import html
 import os
 import re
@@ -15,12 +15,12 @@ from pika.spec import Queue
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
-ODD = f" a/b?c=%41+\x01\t{MARKUP}"
+SPECIAL_NAME = f" a/b?c=%41+\x01\t{MARKUP}"
 
 
 @pytest.fixture
-def office(make_amqp):  # noqa: F811
-    """A broker with ten jobs, of which a worker holds three."""
+def jobs_broker(make_amqp):  # noqa: F811
+    """A broker with ten messages in the `jobs` queue, three of which are delivered to a consumer but unacked."""
     broker = make_amqp(SETTING)
     broker.console = f"http://127.0.0.1:{port(broker)}/console/"
     broker.channel = channel = connect(broker).channel()
@@ -31,25 +31,25 @@ def office(make_amqp):  # noqa: F811
     channel.queue_bind("jobs", "events", "job.*")
     publish(channel, "jobs", *(f"job {number}" for number in range(10)), content_type="text/plain", headers={"trace": "t-17"})
     broker.worker = connect(broker, client_properties={"connection_name": "night worker"})
-    held, working = [], broker.worker.channel()
+    unacked, working = [], broker.worker.channel()
     working.basic_qos(prefetch_count=3)
-    working.basic_consume("jobs", lambda *message: held.append(message), consumer_tag="worker-1")
-    pump(broker.worker, lambda: len(held) == 3)
+    working.basic_consume("jobs", lambda *message: unacked.append(message), consumer_tag="worker-1")
+    pump(broker.worker, lambda: len(unacked) == 3)
     return broker
 
 
 def cells(text):
-    """The rows of the page's tables, each by the titles of its columns."""
+    """Returns the rows of the page's tables as dictionaries keyed by column title."""
     found = [re.findall(r'data-title="([^"]*)"><div>(.*?)</div></td>', row, re.S) for row in text.split("<tr>")]
     return [{title: html.unescape(re.sub("<[^>]*>", "", cell)) for title, cell in row} for row in found if row]
 
 
-def facts(text):
+def summary_fields(text):
     return dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", text))
 
 
 def tab_to(browser, words):  # noqa: F811
-    """On a new page it begins behind the menu, as after "Skip to the content"."""
+    """Tabs to an element. On a newly loaded page, starts after the menu, as "Skip to the content" does."""
     browser.run("if (document.activeElement === document.body) (e => (e.tabIndex = -1, e.focus()))(document.querySelector('main'))")
     browser.tab_to(words)
 
@@ -66,13 +66,13 @@ def fill(browser, **fields):  # noqa: F811
         browser.write(text)
 
 
-def test_every_screen_opens_and_texts_of_users_stay_texts(office, browser):  # noqa: F811
-    channel, odd = office.channel, "?" + urllib.parse.urlencode({"name": ODD})
-    channel.queue_declare(ODD, durable=True, arguments={MARKUP: MARKUP})
-    channel.exchange_declare(ODD, "headers")
-    channel.queue_bind(ODD, ODD, MARKUP, {MARKUP: MARKUP})
-    publish(channel, ODD, MARKUP, b"\xff\xfe", "x" * 100_000, type=MARKUP, headers={MARKUP: [MARKUP]})
-    other = connect(office, client_properties={"connection_name": MARKUP, "product": MARKUP})
+def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa: F811
+    channel, odd = jobs_broker.channel, "?" + urllib.parse.urlencode({"name": SPECIAL_NAME})
+    channel.queue_declare(SPECIAL_NAME, durable=True, arguments={MARKUP: MARKUP})
+    channel.exchange_declare(SPECIAL_NAME, "headers")
+    channel.queue_bind(SPECIAL_NAME, SPECIAL_NAME, MARKUP, {MARKUP: MARKUP})
+    publish(channel, SPECIAL_NAME, MARKUP, b"\xff\xfe", "x" * 100_000, type=MARKUP, headers={MARKUP: [MARKUP]})
+    other = connect(jobs_broker, client_properties={"connection_name": MARKUP, "product": MARKUP})
     screens = {
         "": "10 messages ready, 3 unacked", "queues": MARKUP, "queue?name=jobs": "worker-1", "queue" + odd: MARKUP,
         "queue-publish?name=jobs": "Publish the message", "queue-bind?name=jobs": "From the exchange",
@@ -95,21 +95,21 @@ def test_every_screen_opens_and_texts_of_users_stay_texts(office, browser):  # n
                            "e => e.ariaLabel || e.labels?.length || e.innerText.trim())"), f"{name} has fields without a name"
 
     for screen, words in screens.items():
-        browser.open(office.console + screen)
+        browser.open(jobs_broker.console + screen)
         check(screen, words)
     fill(browser, **{"How many": "3"})
     browser.press_and_wait()
     check("got", "Got 3 messages and put them back.")
     assert browser.text().count(MARKUP) >= 5 and "ff fe" in browser.text() and "The first 64 KiB of 97.7 KiB." in browser.text()
-    browser.open(office.console + "exchange" + odd)
+    browser.open(jobs_broker.console + "exchange" + odd)
     follow(browser, "Unbind")
     assert "Nothing is bound to this exchange." in browser.text()
     assert browser.complaints() == []
     other.close()
 
 
-def test_messages_are_published_seen_moved_and_purged_by_keyboard(office, browser):  # noqa: F811
-    browser.open(office.console)
+def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser):  # noqa: F811
+    browser.open(jobs_broker.console)
     follow(browser, "queues", "jobs", "Messages", "Get messages and put them back")
     assert all(words in browser.text() for words in ("job 3", "t-17", "text/plain"))
     follow(browser, "Move")
@@ -120,15 +120,15 @@ def test_messages_are_published_seen_moved_and_purged_by_keyboard(office, browse
     fill(browser, Body="by\nhand", Headers="who=me=too")
     follow(browser, "Publish the message")
     assert "Published and routed" in browser.text()
-    got = [office.channel.basic_get("parked", auto_ack=True) for _ in range(3)]
+    got = [jobs_broker.channel.basic_get("parked", auto_ack=True) for _ in range(3)]
     assert [(body, properties.headers) for _, properties, body in got] == [
         (b"job 3", {"trace": "t-17"}), (b"job 4", {"trace": "t-17"}), (b"by\nhand", {"who": "me=too"})]
     assert got[2][1].delivery_mode == 2
-    browser.open(office.console + "queue?name=jobs")
+    browser.open(jobs_broker.console + "queue?name=jobs")
     follow(browser, "Purge")
-    assert "Delete 5 ready messages for ever?" in browser.text() and count(office.channel, "jobs") == 5
+    assert "Delete 5 ready messages for ever?" in browser.text() and count(jobs_broker.channel, "jobs") == 5
     follow(browser, "Delete them")
-    assert "worker-1" in browser.text() and count(office.channel, "jobs") == 0
+    assert "worker-1" in browser.text() and count(jobs_broker.channel, "jobs") == 0
 
     follow(browser, "events", "Bind")
     fill(browser, **{"Its name": "parked", "Routing key": "late.#"})
@@ -139,59 +139,59 @@ def test_messages_are_published_seen_moved_and_purged_by_keyboard(office, browse
         fill(browser, Routing=key, Body=key)
         follow(browser, "Publish the message")
         assert words in browser.text()
-    assert drain(office.channel, "parked") == ["late.again"]
+    assert drain(jobs_broker.channel, "parked") == ["late.again"]
 
     follow(browser, "Exchanges", "Connections", "Close the connection night worker")
     with pytest.raises(ConnectionClosedByBroker, match="Closed in the console"):
-        pump(office.worker, lambda: False)
+        pump(jobs_broker.worker, lambda: False)
     assert browser.complaints() == []
 
 
-def test_lists_have_the_figures_and_are_filtered_sorted_and_cut(office):
-    run(office, "amqp", "vhost", "add", "shop/eu")
-    run(office, "amqp", "policy", "set", "short", "^jobs", '{"message-ttl": 3600000}')
-    channel = connect(office, virtual_host="shop/eu").channel()
-    # pika's own methods take no bytes as a name.
+def test_lists_show_statistics_and_support_filtering_sorting_and_paging(jobs_broker):
+    run(jobs_broker, "amqp", "vhost", "add", "shop/eu")
+    run(jobs_broker, "amqp", "policy", "set", "short", "^jobs", '{"message-ttl": 3600000}')
+    channel = connect(jobs_broker, virtual_host="shop/eu").channel()
+    # pika's public methods do not accept bytes as a queue name.
     channel._impl._send_method(Queue.Declare(queue=b"latin-\xe9", auto_delete=True, nowait=True))
     for number in range(55):
         channel.queue_declare(f"till-{number:02}", auto_delete=True)
-    found = page(office, "queues?sort=ready")
+    found = page(jobs_broker, "queues?sort=ready")
     assert rows(found) == 50 and "58 queues" in found and "Page 1 of 2" in found
     first = cells(found)[0]
     assert [first[title] for title in ("Queue", "Ready", "Unacked", "Total", "Consumers")] == ["jobs", "7", "3", "10", "1"]
-    assert [facts(found)[title] for title in ("Ready", "Unacked", "Total", "Connections")] == ["7", "3", "10", "3"]
+    assert [summary_fields(found)[title] for title in ("Ready", "Unacked", "Total", "Connections")] == ["7", "3", "10", "3"]
     assert all(first[title].endswith("/s") for title in ("In", "Deliver", "Ack"))
     assert 'href="topic?name=queue.jobs"' in found and 'href="share-group?name=queue.jobs"' in found
-    assert rows(page(office, "queues?page=9")) == 8
-    assert [row["Queue"] for row in cells(page(office, "queues?vhost=%2F"))] == ["jobs", "parked"]
-    assert [row["Queue"] for row in cells(page(office, "queues?q=LATIN"))] == ["latin-\ufffd no UTF-8"]
-    assert facts(page(office, "queue?vhost=shop%2Feu&name=till-07"))["Virtual host"] == "shop/eu"
+    assert rows(page(jobs_broker, "queues?page=9")) == 8
+    assert [row["Queue"] for row in cells(page(jobs_broker, "queues?vhost=%2F"))] == ["jobs", "parked"]
+    assert [row["Queue"] for row in cells(page(jobs_broker, "queues?q=LATIN"))] == ["latin-\ufffd no UTF-8"]
+    assert summary_fields(page(jobs_broker, "queue?vhost=shop%2Feu&name=till-07"))["Virtual host"] == "shop/eu"
 
-    found = page(office, "queue?name=jobs")
-    assert facts(found)["Policy"] == "short" and cells(found)[0]["Prefetch"] == "3"
+    found = page(jobs_broker, "queue?name=jobs")
+    assert summary_fields(found)["Policy"] == "short" and cells(found)[0]["Prefetch"] == "3"
     assert {"Name": "x-max-length", "Value": "5000"} in cells(found) and {"Name": "message-ttl", "Value": "3600000"} in cells(found)
     address = html.unescape(re.search(r'href="(amqp-channels\?[^"]+)"', found)[1])
-    assert [(row["Prefetch"], row["Unacked"]) for row in cells(page(office, address))] == [("3", "3")]
-    assert rows(page(office, "amqp-connections?q=night")) == 1
+    assert [(row["Prefetch"], row["Unacked"]) for row in cells(page(jobs_broker, address))] == [("3", "3")]
+    assert rows(page(jobs_broker, "amqp-connections?q=night")) == 1
 
 
-def test_what_is_wrong_is_said_and_changes_nothing(office):
+def test_invalid_input_is_reported_and_changes_nothing(jobs_broker):
     for screen in ["queue?name=none", "queue", "queue?name=jobs&vhost=none", "exchange?name=none", "queues?vhost=none"]:
-        assert ask(port(office), f"/console/{screen}")[0] == 404, screen
+        assert ask(port(jobs_broker), f"/console/{screen}")[0] == 404, screen
     for screen, form, words in [
         ("queue-move", {"destination": "none"}, "no queue 'none'"), ("queue-move", {"destination": "jobs"}, "the queue itself"),
         ("queue-move", {"destination": "parked", "count": "two"}, "in digits"), ("queue-messages", {"count": 51}, "from 1 to 50"),
         ("queue-publish", {"body": "typed at length", "properties": "trace"}, "typed at length"),
         ("queue-publish", {"properties": "colour=red"}, "is no property"), ("queue-bind", {"other": "none"}, "no exchange 'none'"),
     ]:
-        status, _, text = post(office, f"{screen}?name=jobs", **form)
+        status, _, text = post(jobs_broker, f"{screen}?name=jobs", **form)
         assert status == 400 and words in html.unescape(text), (screen, form, text)
-    assert count(office.channel, "jobs") == 7
-    assert post(office, "queue-publish?name=parked", body="y" * 40_000)[0] == 200
-    assert drain(office.channel, "parked") == ["y" * 40_000]
+    assert count(jobs_broker.channel, "jobs") == 7
+    assert post(jobs_broker, "queue-publish?name=parked", body="y" * 40_000)[0] == 200
+    assert drain(jobs_broker.channel, "parked") == ["y" * 40_000]
 
 
-def test_people_see_and_change_what_their_rights_allow(guarded):  # noqa: F811
+def test_amqp_pages_enforce_user_permissions(guarded):  # noqa: F811
     admin, alice = log_in(guarded, "admin", "top-secret")[3], log_in(guarded, "alice", "a-secret")[3]
     assert "unacked" not in page(guarded, "", Cookie=admin)
     assert "martlet_amqp_channels" not in ask(port(guarded), "/metrics")[2].decode(), "the Overview has started nothing"
@@ -205,4 +205,4 @@ def test_people_see_and_change_what_their_rights_allow(guarded):  # noqa: F811
     for screen in ("queue-messages", "queue-publish", "queue-purge"):
         status, _, text = post(guarded, f"{screen}?name=jobs", cookie=alice, count=1)
         assert status == 403 and "a secret" not in text, screen
-    assert facts(page(guarded, "queue?name=jobs", Cookie=alice))["Ready"] == "1"
+    assert summary_fields(page(guarded, "queue?name=jobs", Cookie=alice))["Ready"] == "1"

@@ -1,4 +1,4 @@
-"""The console's lists, however long, its forms, and what it shows to people with few rights."""
+"""The console's paginated lists, its forms, and its pages for users with limited permissions."""
 import datetime
 import json
 import re
@@ -15,19 +15,19 @@ from raw_client import RawClient
 
 
 def setting(broker, screen, key):
-    """The value of a setting and where it comes from, if the table of the page has it."""
+    """Returns a setting's value and source, or None if the page's table does not list the setting."""
     found = re.search(rf'<div>{re.escape(key)}<br>.*?class="data">([^<]*)<.*?"From"><div>([^<]*)<', page(broker, screen))
     return found and found.groups()
 
 
-# Long lists
+# Pagination
 
 def text(value):
     return struct.pack(">h", len(value)) + value.encode()
 
 
 def set_quotas(broker, count):
-    """Gives each of so many clients a limit of its own."""
+    """Sets a separate quota for each of `count` client IDs."""
     client = RawClient(broker.address)
     entries = [struct.pack(">i", 1) + text("client-id") + text(f"client-{number:05}") + struct.pack(">i", 1)
                + text("producer_byte_rate") + struct.pack(">db", 1e6, 0) for number in range(count)]
@@ -35,7 +35,7 @@ def set_quotas(broker, count):
     assert struct.unpack(">iih", client.response()[:10])[1:] == (count, 0)
 
 
-def test_a_page_of_a_long_list_is_short_and_leads_to_the_rest(make_broker):
+def test_long_lists_are_paginated(make_broker):
     broker = make_broker(SETTING)
     set_quotas(broker, 500)
     first = page(broker, "quotas")
@@ -45,7 +45,7 @@ def test_a_page_of_a_long_list_is_short_and_leads_to_the_rest(make_broker):
     assert "client-00321" in page(broker, "quotas?q=00321")
 
 
-def test_partitions_come_in_pages_for_topics_and_groups(make_broker):
+def test_partitions_of_topics_and_groups_are_paginated(make_broker):
     broker = make_broker(SETTING)
     run(broker, "topic", "create", "wide", "--partitions", "250")
     assert rows(page(broker, "topic-partitions?name=wide")) == 100
@@ -54,7 +54,7 @@ def test_partitions_come_in_pages_for_topics_and_groups(make_broker):
     assert rows(page(broker, "group?name=readers&page=3")) == 50
 
 
-def test_the_form_that_moves_offsets_has_boxes_for_a_hundred_topics_and_keeps_the_chosen(make_broker):
+def test_offset_reset_form_lists_100_topics_and_keeps_the_selection(make_broker):
     broker = make_broker(SETTING)
     topics = [f"topic-{number:03}" for number in range(103)]
     run(broker, "topic", "create", *topics)
@@ -71,7 +71,7 @@ def test_the_form_that_moves_offsets_has_boxes_for_a_hundred_topics_and_keeps_th
 
 # Topics
 
-def test_the_list_of_topics_shows_what_grows(shop):  # noqa: F811
+def test_topic_list_shows_size_and_recent_traffic(shop):  # noqa: F811
     run(shop, "topic", "create", "idle")
     run(shop, "produce", "orders.dlq", input="x" * 900_000)
     found = page(shop, "topics?sort=size")
@@ -80,7 +80,7 @@ def test_the_list_of_topics_shows_what_grows(shop):  # noqa: F811
     assert re.search(r'data-title="Last minute"><div>1,000</div>', cells) and "<time" in cells
 
 
-def test_a_topic_says_how_much_it_has_and_how_long_it_stays(shop):  # noqa: F811
+def test_topic_page_shows_record_count_and_retention(shop):  # noqa: F811
     run(shop, "topic", "set", "orders", "retention.ms=172800000")
     facts = dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", page(shop, "topic?name=orders")))
     assert facts["Records"] == "1,000" and facts["Kept"] == "2d" and facts["Partitions"] == "3"
@@ -91,7 +91,7 @@ def test_a_topic_says_how_much_it_has_and_how_long_it_stays(shop):  # noqa: F811
 @pytest.mark.parametrize("screen, key, loss, origin", [
     ("topic-settings?name=orders", "retention.ms", "all 1000 records in orders", "this topic"),
     ("broker?id=1", "log.retention.ms", "all 1001 records in 2 topics", "this broker")])
-def test_a_setting_that_deletes_records_needs_its_box_checked(shop, screen, key, loss, origin):  # noqa: F811
+def test_setting_that_deletes_records_requires_confirmation(shop, screen, key, loss, origin):  # noqa: F811
     assert 'name="mayDelete"' in page(shop, screen)
     assert post(shop, screen, action="set", key=key, value=86400000)[0] == 303, "no record is a day old"
     status, _, text = post(shop, screen, action="set", key=key, value=7)
@@ -101,7 +101,7 @@ def test_a_setting_that_deletes_records_needs_its_box_checked(shop, screen, key,
     until(lambda: setting(shop, screen, key) == ("7", origin), 30)
 
 
-def test_what_a_search_finds_can_be_saved(shop):  # noqa: F811
+def test_search_results_can_be_downloaded(shop):  # noqa: F811
     status, headers, found = ask(port(shop), "/console/topic?name=orders&key=customer-3&file=1")
     assert status == 200 and 'filename="orders.ndjson"' in headers["Content-Disposition"]
     lines = [json.loads(line) for line in found.splitlines()]
@@ -109,7 +109,7 @@ def test_what_a_search_finds_can_be_saved(shop):  # noqa: F811
     assert lines[0]["key"] == "customer-3" and lines[0]["headers"][0]["key"] == "trace"
 
 
-def test_a_topic_gets_partitions_and_loses_its_records(shop):  # noqa: F811
+def test_add_partitions_and_empty_a_topic(shop):  # noqa: F811
     assert post(shop, "topic-partitions?name=orders", partitions=5)[0] == 303
     assert post(shop, "topic-partitions?name=orders", partitions=2)[0] == 400
     assert rows(page(shop, "topic-partitions?name=orders")) == 5
@@ -122,12 +122,12 @@ def test_a_topic_gets_partitions_and_loses_its_records(shop):  # noqa: F811
 
 
 @pytest.mark.parametrize("written, milliseconds", [("30 days", 2592000000), ("2 weeks", 1209600000), ("12h", 43200000)])
-def test_a_time_may_be_written_in_words(shop, written, milliseconds):  # noqa: F811
+def test_durations_accept_unit_names(shop, written, milliseconds):  # noqa: F811
     assert post(shop, "new-topic", topic="kept", retention=written)[0] == 303
     assert f'"value":"{milliseconds}"' in run(shop, "topic", "settings", "kept", "-o", "json").replace(" ", "")
 
 
-def test_a_refused_form_says_why_at_the_field(shop, browser):  # noqa: F811
+def test_validation_error_is_shown_at_its_field(shop, browser):  # noqa: F811
     browser.open(shop.console + "new-topic")
     assert browser.run("document.querySelector('[name=partitions]').placeholder") == "1"
     browser.write("bills")
@@ -157,11 +157,11 @@ def test_queues_show_their_messages_by_state(make_broker):
 
 # Clients
 
-def test_the_connections_of_nodes_stand_aside(shop):  # noqa: F811
+def test_inter_node_connections_are_listed_separately(shop):  # noqa: F811
     clients = [Producer({"bootstrap.servers": shop.address, "client.id": name}) for name in ("broker-7-fetcher-0", "till", "till")]
     for client in clients:
         client.list_topics(timeout=30)
-    # Clients exchange their first connection for another one.
+    # Retry, because clients replace their bootstrap connection.
     until(lambda: "broker-7" in page(shop, "clients?nodes=1"))
     until(lambda: page(shop, "clients?client=till").count("Close the connection of till from") >= 2)
     found = page(shop, "clients")
@@ -170,13 +170,13 @@ def test_the_connections_of_nodes_stand_aside(shop):  # noqa: F811
     del clients, client
 
 
-def test_clients_and_their_connections_show_how_much_they_write_and_read(shop):  # noqa: F811
+def test_throughput_is_shown_per_client_and_per_connection(shop):  # noqa: F811
     producer = Producer({"bootstrap.servers": shop.address, "client.id": "till-writer", "linger.ms": 0})
     consumer = Consumer({"bootstrap.servers": shop.address, "client.id": "till-reader", "group.id": "tills"})
     consumer.assign([TopicPartition("orders", 0, 0)])
 
     def columns(screen):
-        """The clients and columns with KiB or MiB a second. The requests and responses around the records are less."""
+        """Returns the (client, column) pairs with a rate in KiB/s or MiB/s. Protocol overhead alone stays below that."""
         lines = re.findall(r"<tr>(?:(?!</tr>).)*?(till-\w+)(.*?)</tr>", page(shop, screen), re.S)
         return {(name, title) for name, cells in lines for title in re.findall(r'"(Writes|Reads)"><div>[\d.,]+\s[KM]iB/s', cells)}
 
@@ -193,7 +193,7 @@ def test_clients_and_their_connections_show_how_much_they_write_and_read(shop): 
 
 # Brokers
 
-def test_a_broker_without_heartbeats_is_called_down(make_node):  # noqa: F811
+def test_broker_without_heartbeats_is_shown_as_down(make_node):  # noqa: F811
     controller = free_port()
     voters = f"1@127.0.0.1:{controller}"
     first = make_node(controller, controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0")
@@ -210,9 +210,9 @@ def test_a_broker_without_heartbeats_is_called_down(make_node):  # noqa: F811
     until(lambda: states() == ["active", "down"], 60)
 
 
-# What the script does
+# Client-side JavaScript
 
-def test_new_records_come_by_themselves_until_somebody_looks_at_older_ones(shop, browser):  # noqa: F811
+def test_records_update_live_until_older_ones_are_loaded(shop, browser):  # noqa: F811
     browser.open(shop.console + "topic?name=orders")
     run(shop, "produce", "orders", input="a new one\n")
     until(lambda: "a new one" in browser.text(), 60)
@@ -228,7 +228,7 @@ def test_new_records_come_by_themselves_until_somebody_looks_at_older_ones(shop,
         "Livefalse", "Local timefalse"]
 
 
-def test_times_are_shown_in_the_zone_of_the_browser_for_those_who_want_it(shop, browser):  # noqa: F811
+def test_times_can_be_shown_in_the_browser_time_zone(shop, browser):  # noqa: F811
     browser.call("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
     browser.open(shop.console + "topic?name=orders")
     first = "document.querySelector('td time')"
@@ -242,9 +242,9 @@ def test_times_are_shown_in_the_zone_of_the_browser_for_those_who_want_it(shop, 
     assert "Time (local)" in browser.text() and "Time (UTC)" not in browser.text()
 
 
-# Few rights
+# Limited permissions
 
-def test_somebody_who_may_only_write_sees_the_topic_and_no_false_numbers(guarded):  # noqa: F811
+def test_write_only_user_sees_the_topic_but_no_misleading_totals(guarded):  # noqa: F811
     guarded.admin("topic", "create", "orders")
     assert post(guarded, "topic-produce?name=orders", cookie=log_in(guarded, "admin", "top-secret")[3], value="a secret")[0] == 200
     guarded.admin("acl", "add", "--allow", "alice", "--operation", "describe,write", "--topic", "orders")

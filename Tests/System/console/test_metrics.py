@@ -1,4 +1,4 @@
-"""What a broker counts of itself, as `martlet cluster metrics` shows it."""
+"""Broker metrics, as reported by `martlet cluster metrics`."""
 import socket
 import struct
 import subprocess
@@ -58,7 +58,7 @@ def test_errors_are_counted_for_each_api(broker):
     assert any('error="UNKNOWN_TOPIC_OR_PARTITION"' in name for name in errors), errors
 
 
-def test_the_time_in_which_a_client_takes_its_response_is_a_phase(broker):
+def test_response_send_time_is_measured_as_a_request_phase(broker):
     subprocess.run([BINARY, "topic", "create", "t", "-b", broker.address], check=True, capture_output=True)
     line = "x" * 1_000_000 + "\n"
     subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=line * 24, text=True, check=True, capture_output=True)
@@ -72,7 +72,7 @@ def test_the_time_in_which_a_client_takes_its_response_is_a_phase(broker):
         stream = client.makefile("rb")
         size, = struct.unpack(">i", stream.read(4))
         assert size > 20_000_000
-        # The response has begun and cannot end: its buffers are full.
+        # The broker has started sending the response but cannot finish, because the socket buffers are full.
         during = figures(broker)
         assert during[phase.format("count")] == before[phase.format("count")]
         stream.read(size)
@@ -80,8 +80,8 @@ def test_the_time_in_which_a_client_takes_its_response_is_a_phase(broker):
     assert after[phase.format("sum")] > before[phase.format("sum")]
 
 
-def test_the_age_of_unread_records_is_that_of_the_first_one(broker):
-    """Though its batch has younger ones, as those of imports do."""
+def test_time_lag_is_the_age_of_the_first_unread_record(broker):
+    """This holds even if the same batch contains newer records, as is common with imported data."""
     subprocess.run([BINARY, "topic", "create", "imports", "-b", broker.address], check=True, capture_output=True)
     producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 1000})
     now = int(time.time() * 1000)

@@ -1,4 +1,6 @@
-"""A cluster of three under a real Prometheus. Each series exists that the dashboard, the alerts and those of Kafka ask for."""
+"""A three-node cluster scraped by a real Prometheus. Every series used by our dashboard, our alerts and existing Kafka dashboards
+must exist.
+"""
 import json
 import re
 import subprocess
@@ -17,7 +19,7 @@ from replication_fixtures import addresses, make, passes, produce
 PROGRAMS = ROOT / ".venv/prometheus/usr/bin"
 MONITORING = ROOT / "Docs/monitoring"
 
-# What Strimzi's dashboards for brokers, the quorum, groups and topics ask for, without the series of the JVM and of Kubernetes.
+# The series used by Strimzi's broker, quorum, group and topic dashboards, except for JVM and Kubernetes series.
 KAFKA_SERIES = """
 kafka_broker_info kafka_cluster_partition_atminisr kafka_cluster_partition_replicascount kafka_cluster_partition_underminisr
 kafka_consumergroup_current_offset kafka_consumergroup_lag kafka_controller_controllerstats_uncleanleaderelections_total
@@ -41,7 +43,7 @@ kafka_topic_partition_under_replicated_partition kafka_topic_partitions process_
 
 
 def expressions():
-    """Those of the dashboard and of the alerts, with values for the variables of Grafana."""
+    """Returns the PromQL expressions of the dashboard and alerts, with Grafana variables substituted."""
     found = [target["expr"] for panel in json.loads((MONITORING / "martlet-dashboard.json").read_text())["panels"]
              for target in panel.get("targets", [])]
     rules = (MONITORING / "martlet-alerts.yaml").read_text()
@@ -65,7 +67,7 @@ def three(make_node):  # noqa: F811
 
 @pytest.fixture
 def prometheus(three, tmp_path):
-    """A function that asks Prometheus, which scrapes the nodes each second."""
+    """Starts a Prometheus that scrapes the nodes every second, and yields a query function."""
     targets = [f"127.0.0.1:{admin_port(node)}" for node in three]
     config = tmp_path / "prometheus.yaml"
     config.write_text(json.dumps({
@@ -86,7 +88,7 @@ def prometheus(three, tmp_path):
             with urllib.request.urlopen(address, timeout=30) as response:
                 return json.load(response)["data"]["result"]
         except urllib.error.HTTPError as error:
-            # 503: it starts.
+            # 503 means that Prometheus is still starting.
             assert error.code == 503, f"{text}: {error.read().decode()}"
         except urllib.error.URLError:
             pass
@@ -97,8 +99,8 @@ def prometheus(three, tmp_path):
     process.wait(timeout=30)
 
 
-def use(nodes):
-    """Everything that makes a series: records, an error, and a group that is behind."""
+def generate_activity(nodes):
+    """Generates the activity that creates metric series: records, an error and a lagging group."""
     make(nodes, "orders", partitions=3)
     make(nodes, "small", max_message_bytes=100)
     assert len(produce(nodes, "orders", range(20), partition=0)) == 20
@@ -111,31 +113,31 @@ def use(nodes):
     consumer.assign([TopicPartition("orders", 0, 0)])
     until(lambda: consumer.poll(1))
 
-    def commits():
-        """The first commit of a cluster may find its coordinator loading."""
+    def try_commit():
+        """The coordinator may still be loading when the cluster's first commit arrives."""
         try:
             return consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
         except KafkaException as failure:
             assert passes(failure.args[0]), failure
             return None
 
-    until(commits, 60)
+    until(try_commit, 60)
     consumer.close()
 
 
 def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, prometheus):
-    use(three)
+    generate_activity(three)
     until(lambda: prometheus('martlet_group_lag_records{group="readers",topic="orders"} == 15'), 30, "the lag of the group")
-    # A scrape that takes more than its second fails, and the series of that node are gone until the next one.
+    # A scrape that takes longer than one second fails, and that node's series are missing until the next scrape.
     until(lambda: prometheus('martlet_group_lag_seconds{group="readers",topic="orders"} > 0'), 30, "the age of the lag")
     until(lambda: all(prometheus(f"count({name})") for name in KAFKA_SERIES), 30, "series of Kafka")
     until(lambda: prometheus('sum(kafka_consumergroup_lag{consumergroup="readers"}) == 15'), 30, "the lag by Kafka's name")
     until(lambda: prometheus("count(count by (topic) (kafka_topic_partitions)) == 3"), 30, "three topics")
-    # Prometheus scrapes each node at another moment, and only the leader of the quorum has some of the series.
+    # Prometheus scrapes each node at a different time, and only the quorum leader exports some of the series.
     until(lambda: prometheus('count(up{job="martlet"} == 1) == 3'), 30, "a scrape of each node")
     texts = expressions()
     names = {name for text in texts for name in re.findall(r"\b(?:martlet|process)_\w+", text)}
-    # Without TLS, share groups, AMQP and a bucket these have no series, so the table of metrics must name them.
+    # These have no series without TLS, share groups, AMQP and tiered storage, so look for them in the metric table instead.
     table = "".join(file.read_text() for file in (ROOT / "Sources/Node/Monitoring").glob("MetricTable*.swift"))
     names -= {name for name in names if re.match("martlet_(share|certificate|amqp|bucket)_", name) and f'"{name}"' in table}
     for name in sorted(names):
@@ -146,7 +148,7 @@ def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, pr
     assert not prometheus('ALERTS{severity="critical",alertstate="firing"}')
 
 
-def test_a_node_that_is_gone_shows_in_the_metrics_of_the_others(three, prometheus):
+def test_failed_node_shows_in_the_metrics_of_other_nodes(three, prometheus):
     make(three, "orders")
     three[2].kill()
     until(lambda: prometheus("sum(martlet_partitions_under_replicated) > 0"), 60)
@@ -154,10 +156,10 @@ def test_a_node_that_is_gone_shows_in_the_metrics_of_the_others(three, prometheu
 
 
 @pytest.mark.release
-def test_promtool_accepts_the_pages_the_alerts_and_the_names(three):
-    use(three)
+def test_promtool_accepts_the_metrics_and_alert_rules(three):
+    generate_activity(three)
     for node in three:
-        # The names of Kafka are not as promtool wants them (3), but the page is sound.
+        # Kafka's metric names violate promtool's naming rules (exit code 3), but the format is valid.
         for path, codes in (("/metrics", [0]), ("/metrics/kafka", [0, 3])):
             page = ask(admin_port(node), path)[2]
             done = subprocess.run([PROGRAMS / "promtool", "check", "metrics"], input=page, capture_output=True)
@@ -166,13 +168,13 @@ def test_promtool_accepts_the_pages_the_alerts_and_the_names(three):
 
 
 def values(port):
-    """The samples of the page by name and labels."""
+    """Returns the samples from /metrics, keyed by name and labels."""
     lines = ask(port, "/metrics")[2].decode().splitlines()
     return {line.rpartition(" ")[0]: float(line.rpartition(" ")[2]) for line in lines if not line.startswith("#")}
 
 
-def test_counters_never_fall(three):
-    use(three)
+def test_counters_never_decrease(three):
+    generate_activity(three)
     port = admin_port(three[0])
     before = values(port)
     make(three, "later")
@@ -180,6 +182,6 @@ def test_counters_never_fall(three):
     for done in admin.delete_topics(["orders", "small"]).values():
         done.result(timeout=30)
     after = until(lambda: (found := values(port)) and found["martlet_partitions"] < before["martlet_partitions"] + 1 and found)
-    fallen = [name for name, value in before.items()
+    decreased = [name for name, value in before.items()
               if re.match(r"\w+(_total|_count|_sum|_bucket)\b", name) and after.get(name, 0) < value]
-    assert not fallen, fallen
+    assert not decreased, decreased

@@ -1,4 +1,4 @@
-"""The metadata that Apache Kafka left, as `martlet cluster image` reads it: what Kafka's own answers say, field by field."""
+"""Reads Apache Kafka's metadata log with `martlet cluster image`, and compares each field with Kafka's recorded responses."""
 import json
 import subprocess
 
@@ -20,8 +20,8 @@ def configs(found, kind):
 
 
 @pytest.fixture(params=["clean", "crashed"])
-def both(request, tmp_path):
-    """The image of a data folder, and what Kafka said that ran on it."""
+def image_and_responses(request, tmp_path):
+    """The metadata image of a data directory, and the recorded responses of the Kafka broker that ran on it."""
     recorded.unpack(f"data-{request.param}", tmp_path)
     suffix = "" if request.param == "clean" else "-crashed"
     admin = json.loads((recorded.FOLDER / f"expected-admin{suffix}.json").read_text())
@@ -29,8 +29,8 @@ def both(request, tmp_path):
     return image(tmp_path / "data"), admin, offsets
 
 
-def test_settings_are_those_that_kafka_tells(both):
-    found, admin, _ = both
+def test_configs_match_kafka(image_and_responses):
+    found, admin, _ = image_and_responses
     topics = configs(found, TOPIC)
     assert {name: topics.get(name, {}) for name in admin["topicConfigs"]} == admin["topicConfigs"]
     assert set(topics) <= set(admin["topicConfigs"])
@@ -39,61 +39,61 @@ def test_settings_are_those_that_kafka_tells(both):
     assert configs(found, GROUP) == admin["groupConfigs"]
 
 
-def test_topics_have_the_ids_that_kafka_tells(both):
-    found, _, offsets = both
+def test_topic_ids_match_kafka(image_and_responses):
+    found, _, offsets = image_and_responses
     assert {topic["name"]: topic["id"] for topic in found["topics"]} == offsets["topicIds"]
 
 
-def test_features_are_those_that_kafka_tells(both):
-    found, admin, _ = both
+def test_features_match_kafka(image_and_responses):
+    found, admin, _ = image_and_responses
     levels = dict(found["features"], **{"kraft.version": found["kraftVersion"]})
     assert levels == {feature["name"]: feature["maxVersionLevel"] for feature in admin["finalizedFeatures"]}
     assert [voter["id"] for voter in found["voters"]] == [1]
 
 
-def test_rules_are_those_that_kafka_tells(both):
-    found, admin, _ = both
+def test_acls_match_kafka(image_and_responses):
+    found, admin, _ = image_and_responses
     fields = ("principal", "host", "operation", "permissionType")
-    told = {
+    expected = {
         (group["resourceType"], group["resourceName"], group["patternType"], *(rule[field] for field in fields))
         for group in admin["acls"] for rule in group["acls"]}
-    assert told == {
+    assert expected == {
         (rule["resourceType"], rule["resourceName"], rule["patternType"], *(rule[field] for field in fields))
         for rule in found["acls"]}
-    assert len(told) == len(found["acls"])
+    assert len(expected) == len(found["acls"])
 
 
-def test_credentials_are_those_that_kafka_tells_without_their_secrets(both):
-    found, admin, _ = both
-    told = {
+def test_scram_credentials_match_kafka_and_omit_secrets(image_and_responses):
+    found, admin, _ = image_and_responses
+    expected = {
         (user["user"], info["mechanism"], info["iterations"]) for user in admin["scram"] for info in user["credentialInfos"]}
-    assert told == {(entry["user"], entry["mechanism"], entry["iterations"]) for entry in found["scram"]}
+    assert expected == {(entry["user"], entry["mechanism"], entry["iterations"]) for entry in found["scram"]}
     assert all(set(entry) == {"user", "mechanism", "iterations"} for entry in found["scram"])
 
 
-def test_quotas_are_those_that_kafka_tells(both):
-    found, admin, _ = both
+def test_quotas_match_kafka(image_and_responses):
+    found, admin, _ = image_and_responses
 
     def entity(parts):
         return frozenset((part["entityType"], part["entityName"]) for part in parts)
 
-    told = {
+    expected = {
         (entity(quota["entity"]), value["key"], value["value"]) for quota in admin["quotas"] for value in quota["values"]}
-    assert told == {(entity(quota["entity"]), quota["key"], quota["value"]) for quota in found["clientQuotas"]}
+    assert expected == {(entity(quota["entity"]), quota["key"], quota["value"]) for quota in found["clientQuotas"]}
 
 
-def test_tokens_are_those_that_kafka_tells(both):
-    found, admin, _ = both
-    told = [{
+def test_delegation_tokens_match_kafka(image_and_responses):
+    found, admin, _ = image_and_responses
+    expected = [{
         "tokenId": token["tokenId"], "owner": f"{token['principalType']}:{token['principalName']}",
         "requester": f"{token['tokenRequesterPrincipalType']}:{token['tokenRequesterPrincipalName']}",
         "renewers": [f"{renewer['principalType']}:{renewer['principalName']}" for renewer in token["renewers"]],
         "issueTimestamp": token["issueTimestamp"], "expirationTimestamp": token["expiryTimestamp"],
         "maxTimestamp": token["maxTimestamp"]} for token in admin["delegationTokens"]]
-    assert told == found["delegationTokens"]
+    assert expected == found["delegationTokens"]
 
 
-def test_the_metadata_of_a_cluster_is_read_whole(tmp_path):
+def test_multi_node_cluster_metadata_is_read_completely(tmp_path):
     recorded.unpack("metadata-cluster", tmp_path)
     (folder,) = tmp_path.rglob("__cluster_metadata-0")
     found = image(folder)
@@ -108,6 +108,6 @@ def test_the_metadata_of_a_cluster_is_read_whole(tmp_path):
     assert all(set(entry) == {"user", "mechanism", "iterations"} for entry in found["scram"])
 
 
-def test_a_folder_that_holds_no_metadata_is_told_of(tmp_path):
+def test_directory_without_metadata_is_reported(tmp_path):
     done = subprocess.run([str(BINARY), "cluster", "image", str(tmp_path)], capture_output=True, text=True)
     assert done.returncode != 0 and "no metadata log" in done.stderr

@@ -1,4 +1,4 @@
-"""The container images: what Debian's tools say of them, and nodes that are started as in a container."""
+"""Inspects the container images with Debian's tools, and starts nodes from them as a container runtime would."""
 import fcntl
 import hashlib
 import json
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.production_build
 
 
 def image(name):
-    """The archive of an image of the present package, which is made if it is missing."""
+    """Returns the archive of an image for the current package, building it if necessary."""
     with open(PACKAGES / "images.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         newest = package().stat().st_mtime
@@ -38,7 +38,7 @@ def config(*arguments):
 
 
 def unpack(archive, folder):
-    """The root folder of an image, unpacked by umoci."""
+    """Unpacks an image with umoci, and returns its root directory and tag."""
     layout = folder / "layout"
     layout.mkdir()
     subprocess.run(["tar", "--extract", f"--file={archive}", f"--directory={layout}"], check=True)
@@ -48,7 +48,7 @@ def unpack(archive, folder):
 
 
 @pytest.mark.skipif(not FULL, reason="makes both images a second time: set MARTLET_FULL=1")
-def test_the_same_package_gives_the_same_images():
+def test_image_builds_are_reproducible():
     names = ("martlet-image", "martlet-kafka-image")
 
     def digests():
@@ -57,7 +57,7 @@ def test_the_same_package_gives_the_same_images():
     first = digests()
     for name in names:
         image(name).unlink()
-    # Another user has other habits.
+    # Another user may build with a different umask.
     before = os.umask(0o077)
     try:
         assert digests() == first
@@ -65,7 +65,7 @@ def test_the_same_package_gives_the_same_images():
         os.umask(before)
 
 
-def test_the_small_image_serves_without_a_shell(tmp_path):
+def test_minimal_image_runs_without_a_shell(tmp_path):
     run_as_root("unshare", "--mount", "true")
     archive = image("martlet-image")
     root, tag = unpack(archive, tmp_path)
@@ -88,7 +88,7 @@ def test_the_small_image_serves_without_a_shell(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["martlet-image", "martlet-kafka-image"])
-def test_an_image_can_ask_an_issuer_and_trusts_whom_the_system_trusts(name, tmp_path, make_secured, certificates):  # noqa: F811
+def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path, make_secured, certificates):  # noqa: F811
     run_as_root("unshare", "--mount", "true")
     root, _ = unpack(image(name), tmp_path)
     for folder in ("proc", "dev"):
@@ -100,16 +100,16 @@ def test_an_image_can_ask_an_issuer_and_trusts_whom_the_system_trusts(name, tmp_
             inside(root, "/usr/bin/martlet", "topic", "list", "-b", address, *flags, user="1000:0"), capture_output=True, text=True,
             env={"HOME": "/tmp"}, timeout=60)
 
-    # Nobody listens at the issuer: libcurl says so, which shows that it is there with all that it needs.
-    guarded = make_secured()
-    # The image of a container without an engine has no /etc/hosts.
-    secure = guarded.secure.replace("localhost", "127.0.0.1")
+    # Nothing listens at the issuer's address. The error from libcurl proves that it and its dependencies are installed.
+    broker = make_secured()
+    # Without a container engine, the image has no /etc/hosts.
+    secure = broker.secure.replace("localhost", "127.0.0.1")
     issuer = f"http://127.0.0.1:{free_port()}/token"
     done = topics(
-        guarded.address, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
+        broker.address, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
         f"sasl.oauthbearer.token.endpoint.url={issuer}", "sasl.oauthbearer.client.id=a", "sasl.oauthbearer.client.secret=b")
     assert done.returncode == 4 and "there is no token" in done.stderr and "is not installed" not in done.stderr, done
-    # The authorities of Debian, and one more.
+    # Try Debian's CA bundle first, and then add the test CA.
     bundle = root / "etc/ssl/certs/ca-certificates.crt"
     assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
     done = topics(secure, "security.protocol=SSL")
@@ -124,7 +124,7 @@ def test_an_image_can_ask_an_issuer_and_trusts_whom_the_system_trusts(name, tmp_
     assert done.returncode == 0, done
 
 
-def test_the_image_for_compose_files_starts_one_node_and_three(tmp_path):
+def test_kafka_compatible_image_runs_one_and_three_nodes(tmp_path):
     run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
     root, _ = unpack(image("martlet-kafka-image"), tmp_path)
     for count in (1, 3):
@@ -137,7 +137,7 @@ def test_the_image_for_compose_files_starts_one_node_and_three(tmp_path):
 
 
 def compose(name, file, folder):
-    """Brings up the services of a file on an image, and ends them."""
+    """Starts a Compose file's services on an image, and then stops them."""
     run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
     root, _ = unpack(image(name), folder)
     for made in (root / "proc", root / "dev", folder / "services"):
@@ -149,12 +149,14 @@ def compose(name, file, folder):
 
 
 @pytest.mark.parametrize("file", sorted(path.stem for path in (SUPPORT / "compose").glob("*.yaml")))
-def test_compose_files_as_people_have_them_come_up_with_their_topics(file, tmp_path):
+def test_typical_compose_files_start_and_create_their_topics(file, tmp_path):
     compose("martlet-kafka-image", SUPPORT / f"compose/{file}.yaml", tmp_path)
 
 
-def test_the_compose_file_of_the_manual_gives_a_cluster_of_three(tmp_path):
-    """One more service makes a topic when the nodes are healthy. By their settings it needs all three, and its record two."""
+def test_documented_compose_file_starts_a_three_node_cluster(tmp_path):
+    """An extra service creates a topic once the nodes are healthy. With the documented settings, creating the topic needs all three
+    nodes, and producing to it needs two.
+    """
     content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (ROOT / "Docs/install.md").read_text(), re.S)[1])
     nodes = list(content["services"])
     content["services"]["init"] = {

@@ -1,4 +1,4 @@
-"""The Debian package, in a Debian 12 that has no compiler: a service that works, and files that stay or go as users expect."""
+"""Installs the Debian package on Debian 12 without a compiler. Checks the service, and which files survive upgrade and removal."""
 import json
 import os
 import re
@@ -31,15 +31,15 @@ def test_lintian_finds_no_error():
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_program_for_other_systems_needs_only_glibc():
-    """And none that is newer than `Docs/install.md` says."""
+def test_portable_binary_depends_only_on_glibc():
+    """The binary must not require a newer glibc than `Docs/install.md` states."""
     needs = subprocess.run(["objdump", "-p", BINARY], capture_output=True, text=True, check=True).stdout
     assert set(re.findall(r"NEEDED +(\S+)", needs)) <= {"libc.so.6", "libm.so.6", "ld-linux-x86-64.so.2"}
-    told = re.search(r"glibc 2\.(\d+) or later", (ROOT / "Docs/install.md").read_text())[1]
-    assert max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", needs)) <= int(told)
+    documented = re.search(r"glibc 2\.(\d+) or later", (ROOT / "Docs/install.md").read_text())[1]
+    assert max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", needs)) <= int(documented)
 
 
-def test_the_service_of_the_package_passes_the_tour(system):
+def test_packaged_service_passes_the_readme_tour(system):
     system.install(package())
     assert system.run("systemctl", "is-enabled", "martlet").strip() == "enabled"
     assert system.run("systemd-analyze", "verify", "--man=no", "/lib/systemd/system/martlet.service") == ""
@@ -52,7 +52,7 @@ def test_the_service_of_the_package_passes_the_tour(system):
     (system.root / "run/notify").chmod(0o777)
     unit = (system.root / "lib/systemd/system/martlet.service").read_text()
     settings = dict(re.findall(r"^(\w+)=(.*)$", unit, re.M))
-    # The broker asks the kernel which pages it has, by calls that systemd's set for services lacks.
+    # The broker checks page cache residency with system calls that are not in systemd's @system-service set.
     assert {"mincore", "cachestat"} <= set(re.search(r"^SystemCallFilter=(@system-service.*)$", unit, re.M)[1].split())
     service = subprocess.Popen(
         system.command(*settings["ExecStart"].split(), user=f"{settings['User']}:{settings['User']}",
@@ -64,9 +64,9 @@ def test_the_service_of_the_package_passes_the_tour(system):
         assert "RELOADING=1" in manager.until("READY=1")
 
         address = f"127.0.0.1:{port}"
-        said = system.run("bash", "-euo", "pipefail", "-c", commands("tour", address, first=WAITS), folder="/root", timeout=600,
+        output = system.run("bash", "-euo", "pipefail", "-c", commands("tour", address, first=WAITS), folder="/root", timeout=600,
                           variables={"MARTLET_BROKERS": address})
-        assert "ann=one apple" in said and "bob: two pears" in said
+        assert "ann=one apple" in output and "bob: two pears" in output
 
         service.terminate()
         manager.until("STOPPING=1")
@@ -75,7 +75,7 @@ def test_the_service_of_the_package_passes_the_tour(system):
         service.kill()
 
 
-def test_the_package_alone_runs_three_nodes_that_end_together(system):
+def test_packaged_cluster_try_starts_and_stops_three_nodes(system):
     system.install(package())
     ports = [free_port() for _ in range(3)]
     brokers = {"MARTLET_BROKERS": ",".join(f"127.0.0.1:{port}" for port in ports)}
@@ -84,12 +84,12 @@ def test_the_package_alone_runs_three_nodes_that_end_together(system):
         system.command("martlet", "cluster", "try", "--ports", ",".join(map(str, ports)), user="nobody:nogroup", folder="/tmp"),
         env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}, stdin=subprocess.DEVNULL)
 
-    def listens(port):
+    def is_listening(port):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
     try:
-        until(lambda: cluster.poll() is not None or all(map(listens, ports)))
+        until(lambda: cluster.poll() is not None or all(map(is_listening, ports)))
         assert cluster.poll() is None
         until(lambda: system.run("martlet", "cluster", "nodes", "--no-headers", variables=brokers).count("127.0.0.1:") == 3)
         system.run("martlet", "cluster", "health", "--wait", "2m", variables=brokers)
@@ -99,14 +99,14 @@ def test_the_package_alone_runs_three_nodes_that_end_together(system):
         assert len(nodes) == 3 and all(os.path.exists(f"/proc/{node}") for node in nodes)
         cluster.send_signal(signal.SIGINT)
         assert cluster.wait(timeout=90) == 0
-        assert not any(os.path.exists(f"/proc/{node}") for node in nodes) and not any(map(listens, ports))
+        assert not any(os.path.exists(f"/proc/{node}") for node in nodes) and not any(map(is_listening, ports))
     finally:
         cluster.terminate()
         cluster.wait(timeout=90)
 
 
-def test_the_dockerfile_makes_an_image_that_serves(system):
-    """Its steps are run in the unpacked Debian. That has all packages already, so nothing is downloaded."""
+def test_dockerfile_builds_a_working_image(system):
+    """Runs the Dockerfile's steps in the Debian chroot, which already has all packages, so nothing is downloaded."""
     lines = [line for line in (ROOT / "Tools/Package/Dockerfile").read_text().splitlines() if not line.strip().startswith("#")]
     steps = dict(line.split(maxsplit=1) for line in "\n".join(lines).replace("\\\n", "").splitlines())
     shutil.copy(package(), system.root / "tmp")
@@ -132,7 +132,7 @@ def test_the_dockerfile_makes_an_image_that_serves(system):
 
 
 def next_version(folder):
-    """The same package as a later version."""
+    """Repacks the package with a higher version number."""
     subprocess.run(["dpkg-deb", "--raw-extract", str(package()), str(folder)], check=True)
     control = folder / "DEBIAN/control"
     control.write_text(re.sub(r"^(Version: .*)$", r"\1+next", control.read_text(), flags=re.M))
@@ -141,7 +141,7 @@ def next_version(folder):
     return built
 
 
-def test_an_upgrade_keeps_the_configuration_and_a_purge_the_records(system, tmp_path):
+def test_upgrade_keeps_the_configuration_and_purge_keeps_the_data(system, tmp_path):
     system.install(package())
     file, data = system.root / CONFIGURATION, system.root / "var/lib/martlet/data"
     file.write_text(file.read_text() + "num.partitions=7\n")

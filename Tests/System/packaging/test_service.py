@@ -1,4 +1,4 @@
-"""What a broker tells the service manager that has started it, and what its process does with signals from its first moment on."""
+"""The broker's systemd notifications, and its signal handling from the moment the process starts."""
 import os
 import pathlib
 import signal
@@ -17,7 +17,7 @@ def manager(request, tmp_path):
     manager.socket.close()
 
 
-def test_a_service_manager_hears_of_start_reload_and_stop(manager, tmp_path):
+def test_service_manager_is_notified_of_start_reload_and_stop(manager, tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("num.partitions=3\n")
     broker = Broker(tmp_path / "data", environment={"NOTIFY_SOCKET": manager.address})
@@ -49,25 +49,25 @@ def test_a_service_manager_hears_of_start_reload_and_stop(manager, tmp_path):
             broker.kill()
 
 
-def test_the_watchdog_hears_of_a_broker_that_responds(manager, make_broker_on, tmp_path):
+def test_responsive_broker_pings_the_watchdog(manager, make_broker_on, tmp_path):
     make_broker_on(tmp_path / "data", environment={"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": "400000"})
     manager.until("READY=1")
     for _ in range(5):
         manager.until("WATCHDOG=1")
 
 
-def test_the_log_has_the_line_that_test_tools_wait_for(broker):
+def test_log_contains_the_startup_line_that_test_tools_wait_for(broker):
     until(lambda: "Transitioning from RECOVERY to RUNNING" in broker.log.read_text())
 
 
-def test_a_hang_up_does_not_end_a_broker_that_reads_its_configuration(tmp_path):
+def test_sighup_does_not_kill_a_broker_that_is_reading_its_configuration(tmp_path):
     pipe = tmp_path / "server.properties"
     os.mkfifo(pipe)
     process = subprocess.Popen([str(BINARY), "broker", str(pipe)], stdin=subprocess.DEVNULL)
     try:
-        # It waits for the other end of the pipe. The disposition of SIGHUP is set last, but may be inherited.
-        until(lambda: signals(process.pid, "SigCgt") >> signal.SIGTERM - 1 & 1)
-        until(lambda: signals(process.pid, "SigIgn") >> signal.SIGHUP - 1 & 1)
+        # The broker blocks until the FIFO has a writer. SIGHUP's disposition is set last but may be inherited, so check both.
+        until(lambda: signal_mask(process.pid, "SigCgt") >> signal.SIGTERM - 1 & 1)
+        until(lambda: signal_mask(process.pid, "SigIgn") >> signal.SIGHUP - 1 & 1)
         process.send_signal(signal.SIGHUP)
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=30) == 0
@@ -75,34 +75,34 @@ def test_a_hang_up_does_not_end_a_broker_that_reads_its_configuration(tmp_path):
         process.kill()
 
 
-def signals(process, kind):
+def signal_mask(process, kind):
     for line in pathlib.Path(f"/proc/{process}/status").read_text().splitlines():
         if line.startswith(kind):
             return int(line.split()[1], 16)
     raise LookupError(kind)
 
 
-def first_process(*arguments, **options):
-    """Starts the program as the first process of a namespace, as in a container; with its id out here."""
+def start_as_pid_1(*arguments, **options):
+    """Starts martlet as PID 1 of a namespace, as in a container. Returns the unshare process and martlet's PID on the host."""
     space = ["unshare", "--pid", "--fork", "--kill-child"]
     run_as_root(*space, "true")
     outer = subprocess.Popen([*space, str(BINARY), *arguments], stdin=subprocess.DEVNULL, **options)
     children = pathlib.Path(f"/proc/{outer.pid}/task/{outer.pid}/children")
     inner = int(until(lambda: children.read_text().split())[0])
-    until(lambda: signals(inner, "SigCgt") >> signal.SIGTERM - 1 & 1)
+    until(lambda: signal_mask(inner, "SigCgt") >> signal.SIGTERM - 1 & 1)
     return outer, inner
 
 
-def test_the_first_process_of_a_container_stops_by_a_signal(tmp_path):
-    outer, inner = first_process(
+def test_broker_running_as_pid_1_stops_on_sigterm(tmp_path):
+    outer, inner = start_as_pid_1(
         "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", f"log.dirs={tmp_path}/data",
         stderr=subprocess.DEVNULL)
     os.kill(inner, signal.SIGTERM)
     assert outer.wait(timeout=60) == 0
 
 
-def test_a_command_in_a_container_ends_by_a_signal():
-    # Nobody listens there, so that the command tries again for a minute.
-    outer, inner = first_process("topic", "list", "-b", f"127.0.0.1:{free_port()}", "--timeout", "60s")
+def test_command_running_as_pid_1_exits_on_sigint():
+    # Nothing listens on this port, so the command retries for a minute.
+    outer, inner = start_as_pid_1("topic", "list", "-b", f"127.0.0.1:{free_port()}", "--timeout", "60s")
     os.kill(inner, signal.SIGINT)
     assert outer.wait(timeout=30) == 128 + signal.SIGINT

@@ -1,4 +1,4 @@
-"""Ten thousand connections, and what they cost."""
+"""The memory cost of up to ten thousand connections."""
 import resource
 import socket
 import struct
@@ -9,7 +9,7 @@ COUNT = 10_000 if FULL else 2_000
 API_VERSIONS = struct.pack(">ihhih", 14, 18, 0, 7, 4) + b"idle"
 
 
-def test_idle_connections_cost_little_and_all_are_answered(broker):
+def test_idle_connections_use_little_memory_and_are_all_served(broker):
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     before = broker.resident_kib()

@@ -1,5 +1,7 @@
-"""What one produced batch, one fetch and one heartbeat cost the broker: instructions, system calls and copied bytes. They are
-counted, not timed, so that a busy machine changes nothing, and each has a bound: nobody makes these paths dearer unseen."""
+"""The broker's cost per produced batch, fetch and heartbeat, in instructions, system calls and copied bytes.
+
+Costs are counted rather than timed, so machine load does not affect them. Each has an upper bound to catch regressions.
+"""
 import gzip
 import struct
 import subprocess
@@ -13,24 +15,24 @@ from harness import BINARY, ROOT, go_on, pause, until
 
 pytestmark = pytest.mark.production_build
 
-# What one request may cost: instructions, system calls, bytes copied. Some 5 % above what it costs on a busy machine.
+# Per-request limits: (instructions, system calls, bytes copied). About 5% above the cost measured on a busy machine.
 BOUNDS = {
     "produce": (20_600, 5, 1_000), "fetch": (16_300, 6, 500), "heartbeat": (4_400, 2, 80),
     "produce and waiting fetch": (51_200, 9, 2_500)}
-PARTS = 14
+SAMPLES = 14
 ROUNDS = 25
 
 
 class Member(Peer):
-    """The only member of a group, with a connection of its own."""
+    """The only member of a group, on its own connection."""
 
     def __init__(self, port, group):
         super().__init__(port)
         self.group = text(group)
-        self.who = b""
+        self.identity = b""
 
     def has_coordinator(self):
-        """Whether there is one that has read its log: it then knows that it does not know the member."""
+        """Returns whether the coordinator has loaded its log, after which it responds with UNKNOWN_MEMBER_ID."""
         if self.ask(10, 1, self.group + b"\0")[4:6] != bytes(2):
             return False
         unknown = struct.pack(">h", 25)
@@ -41,33 +43,33 @@ class Member(Peer):
                   + array(text("range") + data(b"")))
 
     def sync(self):
-        """Takes the answer to the join, and asks for the assignment."""
+        """Reads the JoinGroup response and sends a SyncGroup request."""
         joined = self.answer()
         error, generation = struct.unpack(">hi", joined[4:10])
         assert error == 0, joined
-        # The name of the protocol, the leader, and this member.
+        # The protocol name, leader ID and member ID.
         strings, at = [], 10
         for _ in range(3):
             length, = struct.unpack(">h", joined[at:at + 2])
             strings.append(joined[at + 2:at + 2 + length])
             at += 2 + length
         member = text(strings[2].decode())
-        self.who = self.group + struct.pack(">i", generation) + member
-        self.send(14, 1, self.who + array(member + data(b"")))
+        self.identity = self.group + struct.pack(">i", generation) + member
+        self.send(14, 1, self.identity + array(member + data(b"")))
 
 
 def batch():
-    """One record of 100 bytes."""
+    """Returns a batch with one 100-byte record."""
     record = bytes([0, 0, 0, 1]) + b"\xc8\x01" + b"x" * 100 + b"\0"
     record = bytes([len(record) << 1 & 0x7f | 0x80, len(record) << 1 >> 7]) + record
-    # Retention would take away records that are older than the topic keeps them.
+    # Use the current time, so that retention does not delete the record.
     now = int(time.time() * 1000)
     tail = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + record
     return struct.pack(">qiib", 0, len(tail) + 9, -1, 2) + struct.pack(">I", crc32c(tail)) + tail
 
 
 def producer(broker):
-    """A connection that has made a topic, and the body of a produce for it."""
+    """Creates a topic, and returns the connection and a Produce request body for that topic."""
     peer = Peer(broker.port)
     peer.ask(19, 2, array(text("t") + struct.pack(">ih", 1, 1) + array() + array()) + struct.pack(">ib", 30_000, 0))
     produce = struct.pack(">hhi", -1, -1, 30_000) + array(text("t") + array(struct.pack(">i", 0) + data(batch())))
@@ -80,7 +82,7 @@ def fetch(offset, wait_ms):
 
 
 def requests(broker):
-    """What is counted, each as a call without arguments that makes ROUNDS requests."""
+    """Returns the workloads to measure, by name. Each takes no arguments and sends ROUNDS requests."""
     peer, produce = producer(broker)
     members = [Member(broker.port, f"g{number}") for number in range(ROUNDS)]
     until(lambda: all(member.has_coordinator() for member in members) or None, 60)
@@ -95,22 +97,23 @@ def requests(broker):
         for _ in range(ROUNDS):
             peer.ask(*request)
 
-    def beat():
-        """Together, as those of many members. The broker reads such connections only now and then: one heartbeat after the other
-        would mostly count what it does in the meantime."""
-        # However slowly a busy machine sends them.
+    def send_heartbeats():
+        """Sends all heartbeats at once, as many members would. The broker defers reads on these connections, so sequential
+        heartbeats would mostly measure its background work between reads.
+        """
+        # Suspend the broker, so that the heartbeats arrive together even if a busy machine sends them slowly.
         pause(broker.process)
         for member in members:
-            member.send(12, 1, member.who)
+            member.send(12, 1, member.identity)
         go_on(broker.process)
         for member in members:
             member.answer()
 
-    return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0)), "heartbeat": beat}
+    return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0)), "heartbeat": send_heartbeats}
 
 
-def requests_of_a_waiting_reader(broker):
-    """It waits at the end of the log for each record, as consumers and followers do."""
+def long_poll_requests(broker):
+    """Returns a workload whose reader long-polls at the log end for each record, as consumers and followers do."""
     (peer, produce), reader = producer(broker), Peer(broker.port)
 
     def follow():
@@ -123,32 +126,32 @@ def requests_of_a_waiting_reader(broker):
     return {"produce and waiting fetch": follow}
 
 
-def is_within(name, costs):
+def is_within_bounds(name, costs):
     return all(cost <= bound for cost, bound in zip(costs, BOUNDS[name]))
 
 
-# With one event loop the fetch is always read before the produce is written.
-@pytest.mark.parametrize("counted, settings", [(requests, ()), (requests_of_a_waiting_reader, ("martlet.threads=1",))])
-def test_a_batch_a_fetch_and_a_heartbeat_cost_no_more_than_before(tmp_path, counted, settings):
+# With one event loop, the Fetch request is always read before the produced batch is appended.
+@pytest.mark.parametrize("counted, settings", [(requests, ()), (long_poll_requests, ("martlet.threads=1",))])
+def test_produce_fetch_and_heartbeat_costs_do_not_regress(tmp_path, counted, settings):
     broker = CountedBroker(tmp_path / "data", *settings)
     broker.launch()
     found = {}
     for name, make_requests in counted(broker).items():
-        parts = []
-        # The cheapest part has the least of what the broker does now and then by itself. A busy machine takes more parts.
-        while len(parts) < PARTS or (len(parts) < 5 * PARTS and not is_within(name, found[name])):
+        samples = []
+        # The cheapest sample includes the least background work. A busy machine needs more samples.
+        while len(samples) < SAMPLES or (len(samples) < 5 * SAMPLES and not is_within_bounds(name, found[name])):
             before = broker.counts()
             make_requests()
             after = broker.counts()
-            parts.append((after[0], after[1] - before[1], after[2] - before[2]))
-            found[name] = tuple(round(min(counts) / ROUNDS, 1) for counts in zip(*parts))
+            samples.append((after[0], after[1] - before[1], after[2] - before[2]))
+            found[name] = tuple(round(min(counts) / ROUNDS, 1) for counts in zip(*samples))
     broker.kill()
     print(found)
     for name, costs in found.items():
-        assert is_within(name, costs), f"{name} costs {costs}, and may cost {BOUNDS[name]}"
+        assert is_within_bounds(name, costs), f"{name} costs {costs}, and may cost {BOUNDS[name]}"
 
 
-def test_the_functions_that_are_kept_together_exist():
+def test_functions_in_the_link_order_file_exist():
     order = gzip.decompress((ROOT / "Tools/Package/link-order.gz").read_bytes()).decode()
     named = {line.removeprefix(".text.") for line in order.split()}
     symbols = subprocess.run(["nm", "--defined-only", BINARY], check=True, capture_output=True, text=True).stdout.splitlines()

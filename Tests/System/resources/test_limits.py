@@ -1,4 +1,4 @@
-"""Limits of connections."""
+"""Connection limits and open file limits."""
 import contextlib
 import pathlib
 import resource
@@ -13,20 +13,20 @@ from harness import BINARY, Broker, free_port, until
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
 from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 
-QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"test"
+API_VERSIONS = bytes.fromhex("0000000e00120000000000010004") + b"test"
 
 
 def is_served(broker, host):
-    """Whether a connection to `host`, which comes from the same address, gets an answer; it is kept open."""
+    """Connects to `host` from the same address. Returns the open connection and whether it received a response."""
     connection = socket.create_connection((host, broker.port), timeout=60)
     try:
-        connection.sendall(QUESTION)
+        connection.sendall(API_VERSIONS)
         return connection, bool(connection.recv(10))
     except ConnectionResetError:
         return connection, False
 
 
-def served(broker, host, count):
+def count_served(broker, host, count):
     with contextlib.ExitStack() as stack:
         found = [is_served(broker, host) for _ in range(count)]
         for connection, _ in found:
@@ -35,22 +35,22 @@ def served(broker, host, count):
 
 
 def expect_served(broker, host, count, limit):
-    """Of `count` connections `limit` are served, as soon as those that ended before are counted no more."""
+    """Waits until exactly `limit` of `count` connections are served. Recently closed connections may still count at first."""
     def is_reached():
-        found = served(broker, host, count)
+        found = count_served(broker, host, count)
         assert found <= limit
         return found == limit
     until(is_reached)
 
 
-def test_an_address_has_no_more_connections_than_its_limit(make_broker):
+def test_per_ip_connection_limit_is_enforced(make_broker):
     broker = make_broker("max.connections.per.ip=3")
     expect_served(broker, "127.0.0.1", 5, 3)
-    # Those that ended count no more.
+    # Closed connections no longer count toward the limit.
     expect_served(broker, "127.0.0.1", 2, 2)
 
 
-def test_an_address_may_have_a_limit_of_its_own_and_another_while_the_broker_runs(make_broker):
+def test_per_ip_override_applies_and_can_be_changed_dynamically(make_broker):
     broker = make_broker("max.connections.per.ip=2", "max.connections.per.ip.overrides=127.0.0.1:6,10.0.0.1:1")
     expect_served(broker, "127.0.0.1", 8, 6)
     admin = KafkaAdminClient(bootstrap_servers=broker.address)
@@ -60,7 +60,7 @@ def test_an_address_may_have_a_limit_of_its_own_and_another_while_the_broker_run
     expect_served(broker, "127.0.0.1", 12, 9)
 
 
-def test_a_host_name_may_have_a_limit_and_the_others_are_told_of(make_broker):
+def test_host_name_override_applies_and_rejections_are_reported(make_broker):
     broker = make_broker("max.connections.per.ip=2", "max.connections.per.ip.overrides=localhost:6")
     expect_served(broker, "127.0.0.1", 8, 6)
     lines = [line for line in broker.log.read_text().splitlines() if "closed a new connection" in line]
@@ -71,7 +71,7 @@ def test_a_host_name_may_have_a_limit_and_the_others_are_told_of(make_broker):
     assert len(found) == 1 and float(found[0].split()[-1]) >= 2, done.stdout
 
 
-def test_a_listener_may_have_limits_of_its_own(tmp_path):
+def test_per_listener_connection_limits_are_enforced(tmp_path):
     broker = Broker(tmp_path / "data")
     clients = types.SimpleNamespace(port=free_port())
     broker.settings = [
@@ -82,20 +82,20 @@ def test_a_listener_may_have_limits_of_its_own(tmp_path):
     try:
         began = time.monotonic()
         expect_served(clients, "127.0.0.1", 6, 4)
-        # Three come at once, and the next one has to wait.
+        # Three connections are accepted immediately, and the fourth is throttled.
         assert time.monotonic() - began > 0.9
         expect_served(broker, "127.0.0.1", 20, 20)
     finally:
         broker.kill()
 
 
-def test_a_broker_may_open_as_many_files_as_the_system_lets_it(make_broker):
-    usual = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, usual[1]))
+def test_broker_raises_its_open_file_limit_to_the_hard_limit(make_broker):
+    original = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, original[1]))
     try:
         broker = make_broker()
     finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, usual)
+        resource.setrlimit(resource.RLIMIT_NOFILE, original)
     limits = pathlib.Path(f"/proc/{broker.process.pid}/limits").read_text().splitlines()
     soft, hard = next(line.split()[3:5] for line in limits if line.startswith("Max open files"))
     assert soft == hard != "256"
@@ -105,7 +105,7 @@ def run(broker, *words, lines=""):
     return subprocess.run([BINARY, *words, "-b", broker.address], input=lines, capture_output=True, text=True, timeout=60)
 
 
-def test_partitions_that_there_are_no_files_for_are_refused_and_others_are_served(make_broker):
+def test_partitions_beyond_the_open_file_limit_are_rejected_and_others_are_served(make_broker):
     broker = make_broker("martlet.open.segments.max=32")
     resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, (256, 256))
     assert run(broker, "topic", "create", "small", "-p", "2").returncode == 0
@@ -113,7 +113,7 @@ def test_partitions_that_there_are_no_files_for_are_refused_and_others_are_serve
     refused = run(broker, "topic", "create", "many", "-p", "300")
     assert refused.returncode != 0 and "open files" in refused.stderr
     assert "many" not in run(broker, "topic", "list").stdout
-    # Until the files for clients are used up, they are served; then the node does its own work yet.
+    # Clients are served until their share of file descriptors runs out. The node keeps enough for its own work.
     with contextlib.ExitStack() as stack:
         found = [is_served(broker, "127.0.0.1") for _ in range(300)]
         for connection, _ in found:
@@ -126,36 +126,37 @@ def test_partitions_that_there_are_no_files_for_are_refused_and_others_are_serve
     assert "ERROR" not in broker.log.read_text()
 
 
-def test_a_topic_is_refused_if_any_of_its_brokers_lacks_files(nodes):  # noqa: F811
+def test_topic_is_rejected_if_any_of_its_brokers_lacks_file_descriptors(nodes):  # noqa: F811
     until(lambda: all(len(live(node.address)) == 3 for node in nodes))
     leader = until(lambda: next((node for node in nodes if node.leads()), None))
     small = next(node for node in nodes if node is not leader)
     admin = AdminClient({"bootstrap.servers": leader.address})
 
     def create(name, partitions, factor, **options):
-        """Why the cluster takes no such topic; nothing if it does."""
+        """Tries to create a topic. Returns the error message, or None on success."""
         try:
             admin.create_topics([NewTopic(name, partitions, factor)], **options)[name].result(timeout=30)
         except KafkaException as error:
             return error.args[0].str()
 
-    usual = resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE)
-    resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE, (256, usual[1]))
-    # The next heartbeat tells the controller.
+    original = resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE, (256, original[1]))
+    # The broker's next heartbeat reports the new limit to the controller.
     refusal = until(lambda: create("many", 300, 3, validate_only=True))
     assert f"Broker {small.number} would get 300 more partitions" in refusal and "ulimit -n" in refusal
     assert create("many", 300, 3) == refusal
-    # Others have room.
+    # The other brokers have spare capacity.
     assert create("spread", 300, 2) is None
     found = until(lambda: admin.list_topics(timeout=60).topics.get("spread"))
     assert 0 < sum(small.number in partition.replicas for partition in found.partitions.values()) <= 160
-    resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE, usual)
+    resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE, original)
     until(lambda: create("many", 300, 3) is None)
 
 
-def test_a_start_with_fewer_files_serves_what_it_can_and_the_rest_can_be_deleted(make_broker, monkeypatch, tmp_path):
+def test_restart_with_a_lower_file_limit_serves_some_logs_and_allows_deletion(make_broker, monkeypatch, tmp_path):
     broker = make_broker()
-    # Five threads open the logs in the order of their names, and one that stalls may find no files left. So one of six is open.
+    # Five threads open the logs in name order, and a stalled thread may find no file descriptors left. With six topics, at least
+    # one is opened.
     for name in "abcdef":
         assert run(broker, "topic", "create", name).returncode == 0
         assert run(broker, "produce", name, lines="before\n").returncode == 0

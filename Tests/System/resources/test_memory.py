@@ -1,4 +1,4 @@
-"""What a node takes of its memory, and gives back."""
+"""How much memory a node uses under load, and whether it releases that memory afterward."""
 import contextlib
 import os
 import resource
@@ -19,12 +19,12 @@ pytestmark = pytest.mark.production_build
 MIB = 1 << 20
 CONNECTIONS = 5000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"test"
+API_VERSIONS = bytes.fromhex("0000000e00120000000000010004") + b"test"
 
 
 @pytest.fixture
 def limited(tmp_path):
-    """A broker with 256 MiB, whose second listener has TLS."""
+    """A broker that is limited to 256 MiB and has a second listener with TLS."""
     certificate = tmp_path / "broker.pem"
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "90",
@@ -43,7 +43,7 @@ def limited(tmp_path):
 
 
 def idle_connections(port, count):
-    """Connections with TLS, each of which has had an answer."""
+    """Opens `count` TLS connections and waits for one response on each."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -51,7 +51,7 @@ def idle_connections(port, count):
     opened = []
     for _ in range(count):
         connection = context.wrap_socket(socket.create_connection(("127.0.0.1", port), timeout=60))
-        connection.sendall(QUESTION)
+        connection.sendall(API_VERSIONS)
         assert connection.recv(4)
         opened.append(connection)
     return opened
@@ -96,7 +96,7 @@ def consume(address, topic, count):
     return sizes
 
 
-def test_a_node_serves_more_than_fits_into_its_memory_and_gives_it_back(limited):
+def test_node_handles_more_data_than_its_memory_limit_and_releases_memory(limited):
     admin = AdminClient({"bootstrap.servers": limited.address})
     topics = ["batches", "records", *CODECS]
     for made in admin.create_topics([NewTopic(topic, 4 if topic == "batches" else 1, 1) for topic in topics]).values():
@@ -125,9 +125,9 @@ def test_a_node_serves_more_than_fits_into_its_memory_and_gives_it_back(limited)
     for codec in CODECS:
         expected |= {f"to {codec}": 50, f"from {codec}": [400_000] * 50}
     assert results == expected
-    # None of the others was closed to make room.
+    # No idle connection was closed to free memory.
     for connection in idle[::500]:
-        connection.sendall(QUESTION)
+        connection.sendall(API_VERSIONS)
         assert connection.recv(4)
     for connection in idle:
         connection.close()
@@ -135,8 +135,8 @@ def test_a_node_serves_more_than_fits_into_its_memory_and_gives_it_back(limited)
     until(lambda: limited.resident_kib() < 60 * 1024, seconds=60, what="the memory is not given back")
 
 
-def test_a_batch_takes_no_memory_for_what_it_expands_to(limited):
-    """Each has a record of 60 MB in some kilobytes, and the pool looks at several at once."""
+def test_batch_memory_does_not_grow_with_decompressed_size(limited):
+    """Each batch compresses a 60 MB record to kilobytes, and the thread pool validates several batches concurrently."""
     threads, stored = [], []
     for codec in ("gzip", "lz4", "zstd") * 2:
         settings = {"compression.type": codec, "message.max.bytes": 70_000_000, "queue.buffering.max.kbytes": 70_000}
@@ -148,7 +148,7 @@ def test_a_batch_takes_no_memory_for_what_it_expands_to(limited):
     assert limited.resident_kib("VmHWM") < 100 * 1024
 
 
-def test_an_idle_connection_with_tls_keeps_no_buffers(limited):
+def test_idle_tls_connection_retains_no_buffers(limited):
     before = limited.resident_kib()
     connections = idle_connections(limited.secure, 400)
     names = b"".join(struct.pack(">h", 116) + b"%0116d" % number for number in range(1000))

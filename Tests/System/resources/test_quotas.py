@@ -1,4 +1,4 @@
-"""Limits for clients: what they are told, that they are held back in any case, and who shares a limit with whom."""
+"""Client quotas: reported throttle times, enforcement against clients that ignore them, and which clients share a quota."""
 import json
 import re
 import socket
@@ -17,9 +17,9 @@ from kafka.protocol.admin.client_quotas import AlterClientQuotasRequest, Describ
 from sasl_fixtures import Guarded
 from tour_fixtures import run
 
-# Two seconds of a limit are free at once.
+# Allows a burst of two seconds' worth of quota.
 SHORT = ("quota.window.num=3", "controller.quota.window.num=3")
-# What was used counts for so long that no pause of the machine outlasts it.
+# A quota window long enough that recorded usage outlasts any stall of the machine.
 LONG = ("quota.window.num=301",)
 
 
@@ -29,8 +29,8 @@ def quota(address, *words, code=0):
     return done
 
 
-class Throttled:
-    """A producer that notes for how many seconds it was told to wait."""
+class ThrottledProducer:
+    """A producer that records the throttle times it receives, in seconds."""
 
     def __init__(self, address, client="x", **settings):
         self.seconds = []
@@ -47,20 +47,22 @@ class Throttled:
         return self.seconds
 
 
-def allowed(limit, began, request):
-    """What can have passed since `began` with SHORT samples: the limit over the time, three samples, and the last request."""
+def max_allowed_bytes(limit, began, request):
+    """Returns the most bytes allowed since `began` under SHORT: the quota for the elapsed time and three samples, plus the last
+    request.
+    """
     return limit * (time.monotonic() - began + 3) + request
 
 
-def test_a_producer_is_told_to_wait_and_gets_no_more_than_its_limit(make_broker):
+def test_producer_is_throttled_to_its_quota(make_broker):
     broker = make_broker(*SHORT)
     quota(broker.address, "set", "--client-id", "x", "--produce", "100KB")
     began = time.monotonic()
-    client = Throttled(broker.address)
+    client = ThrottledProducer(broker.address)
     assert sum(client.send(50)) > 1
-    # The last request is not waited for.
-    assert 500_000 < allowed(100_000, began, 100_000)
-    assert not Throttled(broker.address, "other").send(50)
+    # The producer does not wait out the throttle time of its last request.
+    assert 500_000 < max_allowed_bytes(100_000, began, 100_000)
+    assert not ThrottledProducer(broker.address, "other").send(50)
     metrics = subprocess.run([str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, timeout=60)
     counted, = re.findall(r'martlet_throttle_seconds_total\S*Produce\S*\s+(\S+)', metrics.stdout)
     assert float(counted) * 1000 == pytest.approx(sum(client.seconds) * 1000, abs=len(client.seconds))
@@ -69,20 +71,20 @@ def test_a_producer_is_told_to_wait_and_gets_no_more_than_its_limit(make_broker)
     for _ in range(50):
         producer.send("t", bytes(10_000))
     producer.flush()
-    assert 1_000_000 < allowed(100_000, began, 100_000)
-    told = [value for group in producer.metrics().values() for name, value in group.items() if name == "throttle-time-max"]
-    assert max(told) > 0
+    assert 1_000_000 < max_allowed_bytes(100_000, began, 100_000)
+    reported = [value for group in producer.metrics().values() for name, value in group.items() if name == "throttle-time-max"]
+    assert max(reported) > 0
     producer.close()
 
 
-def test_consumers_get_all_records_and_no_faster_than_their_limit(make_broker):
+def test_throttled_consumers_receive_all_records_within_their_quota(make_broker):
     broker = make_broker(*SHORT)
-    Throttled(broker.address).send(60)
+    ThrottledProducer(broker.address).send(60)
     quota(broker.address, "set", "--default-client-id", "--fetch", "200KB")
-    told = []
+    reported = []
     confluent = Consumer({
         "bootstrap.servers": broker.address, "group.id": "g", "client.id": "confluent", "fetch.max.bytes": 100_000,
-        "message.max.bytes": 100_000, "throttle_cb": lambda event: told.append(event.throttle_time)})
+        "message.max.bytes": 100_000, "throttle_cb": lambda event: reported.append(event.throttle_time)})
     confluent.assign([TopicPartition("t", 0, 0)])
     python = KafkaConsumer(bootstrap_servers=broker.address, client_id="python", fetch_max_bytes=100_000,
                            max_partition_fetch_bytes=100_000)
@@ -91,9 +93,9 @@ def test_consumers_get_all_records_and_no_faster_than_their_limit(make_broker):
     for poll in (lambda: confluent.consume(100, timeout=0.1), lambda: sum(python.poll(100).values(), [])):
         began, records = time.monotonic(), []
         until(lambda: records.extend(poll()) or len(records) == 60)
-        assert 600_000 < allowed(200_000, began, 100_000)
+        assert 600_000 < max_allowed_bytes(200_000, began, 100_000)
         assert [record.offset if isinstance(record.offset, int) else record.offset() for record in records] == list(range(60))
-    assert max(told) > 0
+    assert max(reported) > 0
     confluent.close()
     python.close()
 
@@ -103,7 +105,7 @@ def text(value):
 
 
 def fetch(connection, client, offset):
-    """Bytes of the response to a Fetch request of version 4, and the time that it tells the client to wait."""
+    """Sends a Fetch v4 request. Returns the response size in bytes and the throttle time in seconds."""
     body = struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + struct.pack(">i", 1) + text("t")
     body += struct.pack(">iiqi", 1, 0, offset, 1 << 20)
     request = struct.pack(">hhi", 1, 4, 7) + text(client) + body
@@ -113,71 +115,71 @@ def fetch(connection, client, offset):
     return length, throttle / 1000
 
 
-def test_a_consumer_that_does_not_wait_is_held_back(make_broker):
+def test_quota_is_enforced_on_a_consumer_that_ignores_throttle_time(make_broker):
     broker = make_broker(*SHORT)
-    Throttled(broker.address).send(100)
+    ThrottledProducer(broker.address).send(100)
     quota(broker.address, "set", "--default-client-id", "--fetch", "200KB")
     with socket.create_connection(("127.0.0.1", broker.port)) as connection:
         began = asked = time.monotonic()
-        received, told, waits = 0, 0, 0
+        received, reported, waits = 0, 0, 0
         while waits < 3:
             former, asked = asked, time.monotonic()
             length, throttle = fetch(connection, "greedy", 0)
-            # The response leaves at once, and the connection is not read for the time that the former one told.
-            assert time.monotonic() - former >= told
+            # The broker responds immediately, but mutes the connection for the previous response's throttle time.
+            assert time.monotonic() - former >= reported
             assert throttle == 0 or length < 1000
-            received, told, waits = received + length, throttle, waits + (throttle > 0)
-        assert 200_000 < received < allowed(200_000, began, 420_000)
+            received, reported, waits = received + length, throttle, waits + (throttle > 0)
+        assert 200_000 < received < max_allowed_bytes(200_000, began, 420_000)
 
 
-def test_clients_of_a_user_share_its_limit_and_users_have_a_default_each(tmp_path):
+def test_user_quota_is_shared_by_its_clients_and_the_default_is_per_user(tmp_path):
     broker = Guarded(tmp_path / "data", *LONG).start()
     try:
         def login(user):
             return {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": user,
                     "sasl.password": {"alice": "al=ice, secret", "bob": "b"}[user]}
 
-        # 300 KB are free at once.
+        # This allows a burst of 300 KB.
         quota(broker.address, "set", "--default-user", "--produce", "1KB")
-        assert Throttled(broker.guarded, "one", **login("alice")).send(1, 400_000)
-        assert Throttled(broker.guarded, "two", **login("alice")).send(1, 10)
-        assert not Throttled(broker.guarded, "one", **login("bob")).send(1, 10)
-        # A limit of her own replaces the default, and holds at once.
+        assert ThrottledProducer(broker.guarded, "one", **login("alice")).send(1, 400_000)
+        assert ThrottledProducer(broker.guarded, "two", **login("alice")).send(1, 10)
+        assert not ThrottledProducer(broker.guarded, "one", **login("bob")).send(1, 10)
+        # A user-specific quota overrides the default and takes effect immediately.
         quota(broker.address, "set", "--user", "alice", "--produce", "100MB")
-        assert not Throttled(broker.guarded, "three", **login("alice")).send(1, 10)
+        assert not ThrottledProducer(broker.guarded, "three", **login("alice")).send(1, 10)
     finally:
         broker.kill()
 
 
-def test_busy_clients_wait_for_the_time_that_their_requests_took(make_broker):
+def test_request_time_quota_throttles_busy_clients(make_broker):
     broker = make_broker(*SHORT)
     quota(broker.address, "set", "--client-id", "x", "--requests", "0.001")
-    assert Throttled(broker.address).send(20)
-    assert not Throttled(broker.address, "y").send(20)
+    assert ThrottledProducer(broker.address).send(20)
+    assert not ThrottledProducer(broker.address, "y").send(20)
 
 
-def test_changes_of_topics_are_limited(make_broker):
+def test_controller_mutation_quota_limits_topic_changes(make_broker):
     broker = make_broker("controller.quota.window.num=2")
     quota(broker.address, "set", "--client-id", "x", "--topic-changes", "1")
-    # Two partitions are free at once, and the last topic may have more. This client knows the error.
+    # The burst is two partitions, which the last accepted topic may exceed. kafka-python supports THROTTLING_QUOTA_EXCEEDED.
     admin = KafkaAdminClient(bootstrap_servers=broker.address, client_id="x")
     topics = {name: {"num_partitions": 30, "replication_factor": 1} for name in ("many", "more")}
     found = {topic["name"]: topic["error_code"] for topic in admin.create_topics(topics, raise_errors=False)["topics"]}
     assert sorted(found.values()) == [0, 89]
     admin.close()
 
-    # librdkafka asks in a version without this error: it gets its topic, and has to wait.
+    # librdkafka uses a request version without that error, so its topic is created and the client is throttled.
     admin = AdminClient({"bootstrap.servers": broker.address, "client.id": "x"})
     began = time.monotonic()
     admin.create_topics([NewTopic("old", 1)])["old"].result(timeout=20)
     with pytest.raises(KafkaException):
         admin.create_topics([NewTopic("older", 1)], request_timeout=2)["older"].result(timeout=20)
     assert time.monotonic() - began > 2
-    # Others have no limit.
+    # Other clients have no quota.
     assert subprocess.run([str(BINARY), "topic", "create", "other", "-b", broker.address], timeout=60).returncode == 0
 
 
-def test_an_address_that_connects_too_often_is_held_and_closed(make_broker):
+def test_connections_above_the_ip_rate_quota_are_delayed_and_closed(make_broker):
     broker = make_broker(*SHORT)
     quota(broker.address, "set", "--ip", "127.0.0.1", "--connections", "2")
     versions = struct.pack(">ihhih", 14, 18, 0, 7, 4) + b"many"
@@ -190,12 +192,12 @@ def test_an_address_that_connects_too_often_is_held_and_closed(make_broker):
             except ConnectionResetError:
                 pass
     assert 1 <= served < 10
-    # The limit holds for the command, too, which connects again.
+    # The quota also applies to the command, which has to reconnect.
     until(lambda: subprocess.run([str(BINARY), "quota", "remove", "--ip", "127.0.0.1", "-b", broker.address],
                                  capture_output=True, timeout=60).returncode == 0)
 
 
-def test_the_admin_of_kafka_python_sets_and_reads_limits(make_broker):
+def test_kafka_python_alters_and_describes_quotas(make_broker):
     broker = make_broker()
     admin = KafkaAdminClient(bootstrap_servers=broker.address)
 
@@ -232,11 +234,11 @@ def test_the_admin_of_kafka_python_sets_and_reads_limits(make_broker):
     (["set", "--ip", "::1", "--user", "a", "--connections", "1"], "--ip cannot be combined"),
     (["remove", "--user", "a", "speed"], "unknown quota"),
 ])
-def test_a_wrong_command_says_what_is_expected(words, said):
+def test_invalid_quota_command_explains_the_expected_usage(words, said):
     assert said in quota("127.0.0.1:1", *words, code=2).stderr
 
 
-def test_limits_outlive_the_process(make_broker):
+def test_quotas_survive_a_restart(make_broker):
     broker = make_broker()
     quota(broker.address, "set", "--user", "a", "--fetch", "10MB", "--topic-changes", "0.5")
     broker.stop()
@@ -247,6 +249,6 @@ def test_limits_outlive_the_process(make_broker):
     quota(broker.address, "remove", "--user", "a", code=3)
 
 
-def test_every_command_of_the_page_on_quotas_runs(broker, tmp_path):
+def test_every_command_in_the_quota_docs_runs(broker, tmp_path):
     done = run("quotas", tmp_path, broker.address, tmp_path, page="Docs/quotas.md")
     assert "alice" in done.stdout

@@ -1,5 +1,6 @@
-"""The real process under ThreadSanitizer, with clients at work on many connections. Only where the program was built so:
-`Tools/scripts/thread-sanitizer` does both.
+"""Runs the broker under ThreadSanitizer with active clients on many connections.
+
+Requires an instrumented binary. `Tools/scripts/thread-sanitizer` builds one and runs this test.
 """
 import concurrent.futures
 import os
@@ -24,8 +25,8 @@ def create(broker, topics, partitions=1, **config):
         future.result(60)
 
 
-def read_in_a_group(broker, topic, protocol, count):
-    """Two members of a group read `count` records and commit them; the coordinator's loop is often another than theirs."""
+def consume_in_group(broker, topic, protocol, count):
+    """Consumes and commits `count` records with two members, which are often on a different event loop than their coordinator."""
     from confluent_kafka import Consumer
     settings = {"bootstrap.servers": broker.address, "group.id": f"{topic}-{protocol}", "auto.offset.reset": "earliest",
                 "group.protocol": protocol}
@@ -49,8 +50,8 @@ def delete(broker, topics):
         future.result(60)
 
 
-def test_no_thread_reads_what_another_writes(make_broker):
-    # Small segments and frequent snapshots, so that files come and go while clients read and write.
+def test_no_data_races_under_concurrent_load(make_broker):
+    # Use small segments and frequent snapshots, so that files are created and deleted while clients read and write.
     broker = make_broker("log.segment.bytes=1048576", "metadata.log.max.record.bytes.between.snapshots=2000",
                          "internal.metadata.log.segment.bytes=5000", "metadata.max.retention.bytes=20000",
                          "replica.high.watermark.checkpoint.interval.ms=100", "martlet.threads=4",
@@ -68,7 +69,7 @@ def test_no_thread_reads_what_another_writes(make_broker):
         expect(client, topics[number], 6000)
         return number
 
-    def change(number):
+    def churn_topics(number):
         for turn in range(5):
             names = [f"short-{number}-{turn}-{index}" for index in range(3)]
             create(broker, names)
@@ -76,16 +77,16 @@ def test_no_thread_reads_what_another_writes(make_broker):
             delete(broker, names)
         return number
 
-    def share(topic, protocol):
+    def group_round_trip(topic, protocol):
         ConfluentClient(broker.address).produce(topic, "none", 0, 2000)
-        read_in_a_group(broker, topic, protocol, 2000)
+        consume_in_group(broker, topic, protocol, 2000)
 
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
-        jobs = [pool.submit(work, number) for number in range(6)] + [pool.submit(change, number) for number in range(2)]
-        jobs += [pool.submit(share, "synced", "classic"), pool.submit(share, "cleaned", "consumer")]
+        jobs = [pool.submit(work, number) for number in range(6)] + [pool.submit(churn_topics, number) for number in range(2)]
+        jobs += [pool.submit(group_round_trip, "synced", "classic"), pool.submit(group_round_trip, "cleaned", "consumer")]
         for job in jobs:
             job.result(600)
-    # Many readers and writers of one partition.
+    # Concurrent producers and consumers on a single partition.
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         jobs = [pool.submit(ConfluentClient(broker.address).produce, topics[1], "none", 0, 500) for _ in range(4)]
         jobs += [pool.submit(expect, ConfluentClient(broker.address), topics[1], 6000) for _ in range(4)]

@@ -1,5 +1,7 @@
-"""No client keeps an event loop for long, whatever it sends: the worst of each kind, with the instructions of the loop. A core does
-some 3 billion a second."""
+"""Checks that no request can block an event loop for long, by counting the loop's instructions for the worst case of each kind.
+
+For scale, a core executes about 3 billion instructions per second.
+"""
 import contextlib
 import gzip
 import random
@@ -16,31 +18,31 @@ from harness import BINARY, Broker, until
 from share_groups import share_consumer
 from wide_requests import WideRequest, schemas, variable
 
-# Elements of the short and the long form of each request.
+# Array lengths for the small and large variant of each request.
 FEW, MANY = 500, 2000
-# For the longest request that is taken.
+# Instruction limit for the largest accepted request.
 REQUEST_BOUND = 8_000_000_000
-# For an expression and 100 topics with long names, in many turns of the loop.
+# Instruction limit for matching a regex against 100 long topic names, spread over many event-loop iterations.
 EXPRESSION_BOUND = 1_500_000_000
-# For a small batch of much content, most of which the pool reads.
+# Instruction limit for a highly compressed batch, most of which is decompressed on the thread pool.
 BATCH_BOUND = 100_000_000
-# For the first record of a share group with 1000 partitions.
+# Instruction limit for delivering the first record to a share group with 1000 partitions.
 SHARE_BOUND = 1_000_000_000
-# The longest requests that are taken: of these, which name partitions, and of all others.
+# These requests list partitions and may be up to LONG_MAX bytes. Other requests are limited to OTHER_MAX.
 LONG = {
     "Fetch", "Metadata", "ListOffsets", "OffsetFetch", "OffsetCommit", "TxnOffsetCommit", "OffsetForLeaderEpoch", "DeleteRecords",
     "DescribeConfigs", "DescribeLogDirs", "WriteTxnMarkers", "ShareFetch", "ShareAcknowledge", "InitializeShareGroupState",
     "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary",
 }
 LONG_MAX, OTHER_MAX = 8 << 20, 1 << 20
-# They carry records or what members write, and have any length.
+# These requests carry records or group member data, so neither size limit applies.
 UNLIMITED = {"Produce", "JoinGroup", "SyncGroup"}
-PARTS_MAX = 400_000
+ELEMENTS_MAX = 400_000
 
 
 @contextlib.contextmanager
 def counted_broker(folder, *commands, settings=()):
-    """With what the commands make: valgrind is slow."""
+    """Yields a broker under Valgrind. The setup commands first run against a normal broker, because Valgrind is slow."""
     quick = Broker(folder).start()
     for command in commands:
         subprocess.run([BINARY, *command, "-b", quick.address], check=True, capture_output=True, input=b"1\n")
@@ -68,56 +70,56 @@ def compact(value):
     return variable(len(value.encode()) + 1) + value.encode()
 
 
-def versions_of(broker):
-    answer = Peer(broker.port).ask(18, 0, b"")
-    count, = struct.unpack_from(">i", answer, 2)
-    return {key: last for key, _, last in struct.iter_unpack(">hhh", answer[6:6 + 6 * count])}
+def max_api_versions(broker):
+    response = Peer(broker.port).ask(18, 0, b"")
+    count, = struct.unpack_from(">i", response, 2)
+    return {key: last for key, _, last in struct.iter_unpack(">hhh", response[6:6 + 6 * count])}
 
 
 def wide_requests(broker):
-    """Each array of each request that the broker serves, with few elements and with many."""
+    """Yields a small and a large request for each array of each API that the broker supports."""
     known = schemas()
-    for key, version in versions_of(broker).items():
+    for key, version in max_api_versions(broker).items():
         for path in WideRequest(known[key], version).arrays():
             yield [WideRequest(known[key], version, path, count) for count in (FEW, MANY)]
 
 
-def send_alone(broker, message):
-    """Over a connection of its own: a malformed request ends it."""
+def send_isolated(broker, message):
+    """Sends a request on a new connection, because the broker closes the connection if the request is malformed."""
     with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
         connection.sendall(data(message))
         connection.recv(1 << 20)
 
 
 @pytest.mark.production_build
-def test_the_longest_request_of_each_kind_is_handled_soon(counted):
-    """Measured on shorter ones, whose costs must grow no faster than their lengths."""
+def test_largest_request_of_each_api_has_bounded_cost(counted):
+    """Extrapolates from smaller requests, whose cost must grow at most linearly with their size."""
     def cost(request):
         message = request.encode()
         longest = LONG_MAX if request.name in LONG else float("inf") if request.name in UNLIMITED else OTHER_MAX
-        return counted.of_loop(lambda: send_alone(counted, message)), min(longest / len(message), PARTS_MAX / request.parts)
+        return counted.of_loop(lambda: send_isolated(counted, message)), min(longest / len(message), ELEMENTS_MAX / request.parts)
 
-    dear, steep = {}, {}
+    too_expensive, superlinear = {}, {}
     for short, long in wide_requests(counted):
         many, factor = cost(long)
         if many * factor > REQUEST_BOUND:
-            dear[long.name + long.path] = f"{many * factor / 1e9:.1f} billion"
-        # Where so many parts cost little, no square of their number is in it.
+            too_expensive[long.name + long.path] = f"{many * factor / 1e9:.1f} billion"
+        # A cost below MANY squared cannot include a quadratic term.
         if many > MANY * MANY and many > 2 * MANY / FEW * (few := cost(short)[0]):
-            steep[long.name + long.path] = (few, many)
-    assert not dear and not steep
+            superlinear[long.name + long.path] = (few, many)
+    assert not too_expensive and not superlinear
     assert "malformed" not in counted.log.read_text()
 
 
-def test_a_request_with_too_many_parts_ends_its_connection_and_says_so(broker):
+def test_oversized_request_closes_the_connection_and_is_logged(broker):
     # Metadata and DescribeGroups.
     for key, longest in [(3, LONG_MAX), (15, OTHER_MAX)]:
         with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
             connection.sendall(data(struct.pack(">hhih", key, 1, 7, -1) + bytes(longest + 1)))
             assert connection.recv(1) == b""
-    # A produce has any length.
+    # Produce requests have no such size limit, so exceed the element limit instead.
     with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
-        connection.sendall(data(WideRequest(schemas()[0], 9, ".TopicData.PartitionData", PARTS_MAX).encode()))
+        connection.sendall(data(WideRequest(schemas()[0], 9, ".TopicData.PartitionData", ELEMENTS_MAX).encode()))
         assert connection.recv(1) == b""
     until(lambda: broker.log.read_text().count("name fewer topics, partitions or other things at once") == 3)
 
@@ -136,7 +138,7 @@ class Subscriber(Peer):
         return self.answer()
 
     def subscribe(self, expression):
-        """The code of the coordinator's response, when that has read its log."""
+        """Subscribes with a regex, and returns the error code once the coordinator has loaded its log."""
         def code():
             found, = struct.unpack_from(">h", self.heartbeat(0, b"\1" + compact(expression) + b"\0\1\0"), 5)
             return None if found in (14, 15, 16) else [found]
@@ -144,20 +146,20 @@ class Subscriber(Peer):
 
 
 @pytest.mark.production_build
-def test_an_expression_for_topics_is_matched_in_small_steps(counted):
+def test_topic_regex_is_matched_incrementally(counted):
     member = Subscriber(counted.port, "patterns")
 
     def subscribe():
         assert member.subscribe(".?" * 1300) == 0
-        # The partitions come when all names are matched.
+        # The assignment arrives after all topic names have been matched.
         until(lambda: len(member.heartbeat(1)) > 500 or None, 60)
 
     assert counted.of_loop(subscribe) < EXPRESSION_BOUND
 
 
 @pytest.mark.production_build
-def test_no_expression_takes_long_to_compile(counted):
-    """Of each part the most that are taken, and the most that a request can have."""
+def test_regex_compilation_has_bounded_cost(counted):
+    """Repeats each fragment as often as the broker accepts, and then as often as fits in a request."""
     member = Subscriber(counted.port, "compiled")
     assert member.subscribe("first") == 0
     for part, most in [("\\PL", 40), ("a?", 2000), ("x{0,900}", 2), ("(|a){100}", 18), ("[B-\U0001e900]", 4000)]:
@@ -166,7 +168,7 @@ def test_no_expression_takes_long_to_compile(counted):
 
 
 def compressed_batch(size, codec=1, compress=gzip.compress):
-    """A batch with one record of `size` zeros, as a codec makes it small."""
+    """Returns a compressed batch with one record of `size` zero bytes."""
     record = b"\0\0\0\1" + variable(size << 1) + bytes(size) + b"\0"
     now = int(time.time() * 1000)
     tail = struct.pack(">hiqqqhii", codec, 0, now, now, -1, -1, -1, 1) + compress(variable(len(record) << 1) + record)
@@ -174,29 +176,29 @@ def compressed_batch(size, codec=1, compress=gzip.compress):
 
 
 def produce(peer, topic, batch, count=1):
-    """Sends a batch to each of the first partitions, and expects that all take it."""
+    """Produces a batch to each of the first `count` partitions, and asserts that all accept it."""
     partitions = [struct.pack(">i", index) + data(batch) for index in range(count)]
-    answer = peer.ask(0, 7, struct.pack(">hhi", -1, -1, 120_000) + array(text(topic) + array(*partitions)))
-    assert [code for _, code, *_ in struct.iter_unpack(">ihqqq", answer[10 + len(topic):-4])] == [0] * count
+    response = peer.ask(0, 7, struct.pack(">hhi", -1, -1, 120_000) + array(text(topic) + array(*partitions)))
+    assert [code for _, code, *_ in struct.iter_unpack(">ihqqq", response[10 + len(topic):-4])] == [0] * count
 
 
 @pytest.mark.production_build
-def test_a_small_batch_with_much_content_is_read_beside_the_loop(counted):
+def test_highly_compressed_batch_is_decompressed_off_the_event_loop(counted):
     batch = compressed_batch(120 << 20)
     assert len(batch) < 128 << 10
     peer = Peer(counted.port)
     assert counted.of_loop(lambda: produce(peer, "small", batch)) < BATCH_BOUND
 
     def search():
-        answer = peer.ask(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
-        assert answer[-18:-16] == bytes(2) and answer[-8:] == bytes(8)
+        response = peer.ask(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
+        assert response[-18:-16] == bytes(2) and response[-8:] == bytes(8)
 
     assert counted.of_loop(search) < BATCH_BOUND
 
 
 @pytest.mark.production_build
-def test_many_batches_in_one_request_are_read_beside_the_loop(counted):
-    """Each is too small for the pool."""
+def test_many_batches_in_one_request_are_decompressed_off_the_event_loop(counted):
+    """Each batch alone is too small to be offloaded to the thread pool."""
     noise = random.Random(1).randbytes(15_000)
     batch = compressed_batch(900_000, compress=lambda content: gzip.compress(content[:100] + noise + content[100 + len(noise):]))
     peer = Peer(counted.port)
@@ -204,7 +206,7 @@ def test_many_batches_in_one_request_are_read_beside_the_loop(counted):
     assert counted.of_loop(lambda: produce(peer, "n0", batch, 100)) < 30 * one
 
 
-def test_no_context_of_a_codec_keeps_a_large_window(broker):
+def test_codec_contexts_do_not_retain_large_windows(broker):
     def compress(content):
         return subprocess.run(["zstd", "--long=27"], input=content, capture_output=True, check=True).stdout
 
@@ -215,11 +217,11 @@ def test_no_context_of_a_codec_keeps_a_large_window(broker):
 
 
 @pytest.mark.production_build
-def test_a_new_rule_and_a_producer_id_cost_no_more_with_many_rules(tmp_path):
+def test_create_acls_and_init_producer_id_costs_do_not_grow_with_acl_count(tmp_path):
     settings = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
 
-    def rules(peer, *names, user="other"):
+    def create_acls(peer, *names, user="other"):
         each = [b"\2" + text(name) + b"\4" + text(f"User:{user}") + text("*") + b"\4\3" for name in names]
         assert peer.ask(30, 1, array(*each))[8:10] == bytes(2)
 
@@ -228,26 +230,26 @@ def test_a_new_rule_and_a_producer_id_cost_no_more_with_many_rules(tmp_path):
 
     def costs(round_):
         return [
-            min(broker.of_loop(lambda: rules(peer, f"new{round_}.{number}")) for number in range(3)),  # noqa: B023
+            min(broker.of_loop(lambda: create_acls(peer, f"new{round_}.{number}")) for number in range(3)),  # noqa: B023
             min(broker.of_loop(lambda: producer_id(peer)) for _ in range(3))]
 
     with counted_broker(tmp_path / "data", settings=settings) as broker:
         peer = Peer(broker.port)
-        rules(peer, "shop.", user="ANONYMOUS")
+        create_acls(peer, "shop.", user="ANONYMOUS")
         until(lambda: producer_id(peer))
         few = costs(1)
         for start in range(0, 10_000, 1000):
-            rules(peer, *(f"team{number}." for number in range(start, start + 1000)))
-        # A look at each rule would take a hundred instructions at least.
+            create_acls(peer, *(f"team{number}." for number in range(start, start + 1000)))
+        # A linear scan would take at least 100 instructions per ACL.
         assert all(many < before + 1_000_000 for before, many in zip(few, costs(2))), few
 
 
 @pytest.mark.production_build
-def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
-    """When the state of one has come, it does not look at all others again."""
+def test_share_group_visits_each_partition_once(tmp_path):
+    """Loading one share partition's state must not trigger a rescan of all the others."""
     commands = [["topic", "create", "wide", "-p", "1000"], ["group", "set", "workers", "share.auto.offset.reset=earliest"],
                 ["produce", "wide", "-p", "999"]]
-    # Under valgrind a turn of the loop can take longer than these by default, and work that is repeated then would count, too.
+    # Under Valgrind, an event-loop iteration can exceed the default timeouts, and the resulting retries would inflate the count.
     settings = ["broker.session.timeout.ms=600000", "share.coordinator.write.timeout.ms=600000"]
     with counted_broker(tmp_path / "data", *commands, settings=settings) as broker:
         consumer = share_consumer(broker.address, "workers", "wide")
@@ -257,8 +259,9 @@ def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
 
 
 def join(kind, members):
-    """Sends the first heartbeats of all members, then reads their responses, until all are in the group. Each subscribes to one
-    topic, and has no partitions."""
+    """Sends every member's first heartbeat, reads the responses, and retries until all have joined. Each member subscribes to one
+    topic and owns no partitions.
+    """
     left = list(members)
 
     def attempt():
@@ -277,7 +280,7 @@ def join(kind, members):
 
 @pytest.mark.parametrize("kind, count", [("consumer", 1500), ("share", 1000)])
 @pytest.mark.release
-def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker, kind, count):
+def test_memory_for_concurrent_joins_is_linear_in_member_count(make_broker, kind, count):
     broker = make_broker("group.share.max.size=1000")
     subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)
     members = [(number, Peer(broker.port)) for number in range(count)]
@@ -288,8 +291,8 @@ def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(ma
 
 
 @pytest.mark.production_build
-def test_a_member_costs_little_more_in_a_large_group_than_in_a_small_one(tmp_path):
-    """Without the new assignment, which comes only now and then."""
+def test_join_cost_grows_little_with_group_size(tmp_path):
+    """Excludes the target assignment, which is recomputed only periodically."""
     settings = ["offsets.topic.num.partitions=1", "group.share.max.size=1000"]
     for kind in ("consumer", "share"):
         settings += [f"group.{kind}.{key}=600000" for key in (

@@ -1,4 +1,4 @@
-"""Access rules: how clients manage them, and what a user with few rights can do."""
+"""ACLs: managing them from clients, and enforcing them for users with limited permissions."""
 import json
 import signal
 import subprocess
@@ -19,9 +19,9 @@ def python_settings(address, user):
             "sasl_plain_username": user, "sasl_plain_password": PASSWORDS[user]}
 
 
-# The clients that manage rules
+# ACL management with admin clients
 
-def test_confluent_manages_rules(guarded):
+def test_confluent_manages_acls(guarded):
     client = confluent.AdminClient(confluent_settings(guarded.address, "admin"))
 
     def binding(kind, name, pattern, user, operation, permission="ALLOW", of=confluent.AclBinding):
@@ -29,37 +29,37 @@ def test_confluent_manages_rules(guarded):
             confluent.ResourceType[kind], name, confluent.ResourcePatternType[pattern], user, "*" if user else None,
             confluent.AclOperation[operation], confluent.AclPermissionType[permission])
 
-    rules = [
+    acls = [
         binding("TOPIC", "orders", "LITERAL", "User:alice", "READ"), binding("TOPIC", "ord", "PREFIXED", "User:alice", "WRITE"),
         binding("GROUP", "*", "LITERAL", "User:*", "READ"),
         binding("BROKER", "kafka-cluster", "LITERAL", "User:bob", "ALTER", "DENY"),
     ]
-    for future in client.create_acls(rules).values():
+    for future in client.create_acls(acls).values():
         future.result(timeout=30)
     every = binding("ANY", None, "ANY", None, "ANY", "ANY", of=confluent.AclBindingFilter)
-    assert set(client.describe_acls(every).result(timeout=30)) == set(rules)
+    assert set(client.describe_acls(every).result(timeout=30)) == set(acls)
     matching = binding("TOPIC", "orders", "MATCH", None, "ANY", "ANY", of=confluent.AclBindingFilter)
-    assert set(client.describe_acls(matching).result(timeout=30)) == set(rules[:2])
+    assert set(client.describe_acls(matching).result(timeout=30)) == set(acls[:2])
     ((deleted,),) = [[future.result(timeout=30)] for future in client.delete_acls([matching]).values()]
-    assert set(deleted) == set(rules[:2])
-    assert set(client.describe_acls(every).result(timeout=30)) == set(rules[2:])
+    assert set(deleted) == set(acls[:2])
+    assert set(client.describe_acls(every).result(timeout=30)) == set(acls[2:])
     with pytest.raises(KafkaException, match="INVALID_REQUEST"):
         wrong = binding("BROKER", "another", "LITERAL", "User:bob", "ALTER")
         client.create_acls([wrong])[wrong].result(timeout=30)
 
 
-def test_kafka_python_manages_rules(guarded):
+def test_kafka_python_manages_acls(guarded):
     client = KafkaAdminClient(**python_settings(guarded.address, "admin"))
     allow = python.ACLPermissionType.ALLOW
 
-    def rule(user, operation, name, pattern=python.ACLResourcePatternType.LITERAL):
+    def topic_acl(user, operation, name, pattern=python.ACLResourcePatternType.LITERAL):
         return python.ACL(user, "*", operation, allow, python.ResourcePattern(python.ResourceType.TOPIC, name, pattern))
 
-    rules = [
-        rule("User:alice", python.ACLOperation.READ, "orders"), rule("User:bob", python.ACLOperation.WRITE, "orders"),
-        rule("User:alice", python.ACLOperation.READ, "pay", python.ACLResourcePatternType.PREFIXED),
+    acls = [
+        topic_acl("User:alice", python.ACLOperation.READ, "orders"), topic_acl("User:bob", python.ACLOperation.WRITE, "orders"),
+        topic_acl("User:alice", python.ACLOperation.READ, "pay", python.ACLResourcePatternType.PREFIXED),
     ]
-    assert not client.create_acls(rules)["failed"]
+    assert not client.create_acls(acls)["failed"]
 
     def described(user, name):
         pattern = python.ResourcePatternFilter(python.ResourceType.TOPIC, name, python.ACLResourcePatternType.ANY)
@@ -68,19 +68,19 @@ def test_kafka_python_manages_rules(guarded):
         assert error is kafka.errors.NoError
         return set(found)
 
-    assert described(None, None) == set(rules)
-    assert described("User:alice", None) == {rules[0], rules[2]}
+    assert described(None, None) == set(acls)
+    assert described("User:alice", None) == {acls[0], acls[2]}
     pattern = python.ResourcePatternFilter(python.ResourceType.TOPIC, "orders", python.ACLResourcePatternType.LITERAL)
     ((_, deleted, _),) = client.delete_acls(
         [python.ACLFilter("User:alice", None, python.ACLOperation.ANY, python.ACLPermissionType.ANY, pattern)])
-    assert deleted == [rules[0]]
-    assert described(None, None) == set(rules[1:])
+    assert deleted == [acls[0]]
+    assert described(None, None) == set(acls[1:])
     client.close()
 
 
-# A user with few rights
+# Users with limited permissions
 
-def test_a_user_of_confluent_works_within_its_rights(guarded):
+def test_acls_are_enforced_for_confluent_clients(guarded):
     for topic in ("orders", "salaries"):
         guarded.admin("topic", "create", topic, "--partitions", "1")
     guarded.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "orders", "--group", "billing")
@@ -93,7 +93,7 @@ def test_a_user_of_confluent_works_within_its_rights(guarded):
     assert errors["orders"] is None and errors["salaries"].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
     def read(group, topic):
-        """The first record or error."""
+        """Returns the first record's value, or the first error code."""
         consumer = Consumer(settings | {"group.id": group, "auto.offset.reset": "earliest"})
         consumer.subscribe([topic])
         try:
@@ -110,7 +110,7 @@ def test_a_user_of_confluent_works_within_its_rights(guarded):
     assert set(confluent.AdminClient(settings).list_topics(timeout=30).topics) == {"orders"}
 
 
-def test_a_user_of_kafka_python_works_within_its_rights(guarded):
+def test_acls_are_enforced_for_kafka_python_clients(guarded):
     for topic in ("orders", "salaries"):
         guarded.admin("topic", "create", topic, "--partitions", "1")
     guarded.admin("acl", "add", "--allow", "alice", "--producer", "--consumer", "--topic", "ord*", "--group", "billing")
@@ -128,27 +128,27 @@ def test_a_user_of_kafka_python_works_within_its_rights(guarded):
         heartbeat_interval_ms=500, **settings)
     assert next(consumer).value == b"one"
     consumer.commit()
-    # The next heartbeat after the loss of the right is refused, also where the responses to heartbeats are repeated.
+    # The first heartbeat after the permission is revoked is denied, even if the connection is reusing heartbeat responses.
     guarded.admin("acl", "remove", "--principal", "alice", "--group", "billing")
     with pytest.raises(kafka.errors.GroupAuthorizationFailedError):
         until(lambda: consumer.poll(100) and None, 60)
     consumer.close(autocommit=False)
 
     admin = KafkaAdminClient(**settings)
-    refused = admin.create_acls([python.ACL(
+    denied = admin.create_acls([python.ACL(
         "User:alice", "*", python.ACLOperation.ALL, python.ACLPermissionType.ALLOW,
         python.ResourcePattern(python.ResourceType.TOPIC, "salaries"))])
-    assert refused["failed"] == [kafka.errors.ClusterAuthorizationFailedError] and not refused["succeeded"]
+    assert denied["failed"] == [kafka.errors.ClusterAuthorizationFailedError] and not denied["succeeded"]
     assert admin.list_topics() == ["orders"]
     admin.close()
-    # A prohibition for a prefix counts more than a permission for the name itself.
+    # A prefixed DENY takes precedence over a literal ALLOW.
     producer = KafkaProducer(**python_settings(guarded.address, "bob"))
     with pytest.raises(kafka.errors.TopicAuthorizationFailedError):
         producer.send("orders", b"two").get(timeout=30)
     producer.close()
 
 
-def test_a_regular_expression_finds_only_topics_that_the_client_may_describe(guarded):
+def test_regex_subscription_matches_only_topics_the_client_may_describe(guarded):
     for topic in ("logs-public", "logs-secret"):
         guarded.admin("topic", "create", topic, "--partitions", "2")
     guarded.admin("acl", "add", "--allow", "alice", "--consumer", "--topic", "logs-public", "--group", "readers")
@@ -163,9 +163,9 @@ def test_a_regular_expression_finds_only_topics_that_the_client_may_describe(gua
     consumer.close()
 
 
-# Several nodes
+# Multi-node clusters
 
-def test_the_controller_decides_by_the_rights_of_the_client(tmp_path):
+def test_controller_authorizes_forwarded_requests_as_the_client(tmp_path):
     ports = {node: (free_port(), free_port()) for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{controller}" for node, (_, controller) in ports.items())
     cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
@@ -185,15 +185,15 @@ def test_the_controller_decides_by_the_rights_of_the_client(tmp_path):
                 processes.append(subprocess.Popen([str(BINARY), "broker", *flags], stderr=log, stdin=subprocess.DEVNULL))
         addresses = [f"127.0.0.1:{clients}" for clients, _ in ports.values()]
         run(",".join(addresses), "admin", "cluster", "health", "--wait", "1m")
-        # At most one of the brokers has the active controller: the others forward the request.
+        # At most one of the nodes is the active controller. The others forward the request.
         for number, address in enumerate(addresses):
-            refused = run(address, "alice", "topic", "create", f"a{number}", code=4)
-            assert "TOPIC_AUTHORIZATION_FAILED" in refused
+            denied = run(address, "alice", "topic", "create", f"a{number}", code=4)
+            assert "TOPIC_AUTHORIZATION_FAILED" in denied
         run(addresses[0], "admin", "acl", "add", "--allow", "alice", "--operation", "create", "--topic", "a*")
         for number, address in enumerate(addresses):
             run(address, "alice", "topic", "create", f"a{number}")
             run(address, "alice", "topic", "create", f"b{number}", code=4)
-        # Whoever answers may be a moment behind.
+        # The responding broker's metadata may lag briefly.
         topics = until(lambda: "a2" in (found := run(addresses[1], "admin", "topic", "list", "--no-headers")) and found, 60)
         assert [line.split()[0] for line in topics.splitlines()] == ["a0", "a1", "a2"]
     finally:
@@ -202,9 +202,9 @@ def test_the_controller_decides_by_the_rights_of_the_client(tmp_path):
             process.wait(timeout=30)
 
 
-# The audit log
+# Audit log
 
-def test_the_audit_log_has_who_did_what(guarded, tmp_path):
+def test_audit_log_records_principals_and_operations(guarded, tmp_path):
     file = tmp_path / "audit.log"
     guarded.admin("topic", "create", "orders")
     address = guarded.address
@@ -212,28 +212,28 @@ def test_the_audit_log_has_who_did_what(guarded, tmp_path):
     def entries(path=file):
         return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
-    def refused(path=file):
+    def denied(path=file):
         return [entry for entry in entries(path) if not entry["allowed"]]
 
     name = 'x"}\n{"allowed":true,"\x1b[31m'
     for _ in range(20):
         run(address, "alice", "topic", "describe", "orders", "--client-id", name, code=4)
-    until(refused)
-    (entry,) = refused()
+    until(denied)
+    (entry,) = denied()
     expected = {
         "principal": "User:alice", "host": "127.0.0.1", "operation": "DESCRIBE", "resource_type": "TOPIC", "resource": "orders",
         "client_id": name, "listener": "PLAINTEXT"}
     assert expected.items() <= entry.items()
     assert any(entry["allowed"] and entry["principal"] == "User:admin" and entry["rule"] == "super user" for entry in entries())
 
-    # Another program moves the file away, and says so.
+    # Simulate log rotation: rename the file, then send SIGHUP.
     moved = tmp_path / "audit.log.1"
     file.rename(moved)
     guarded.process.send_signal(signal.SIGHUP)
 
     def has_new_line():
         run(address, "bob", "topic", "describe", f"t{time.monotonic_ns()}", code=4)
-        return refused()
+        return denied()
 
     assert until(has_new_line)[0]["principal"] == "User:bob"
     text = moved.read_text() + file.read_text() + guarded.log.read_text()
@@ -242,9 +242,9 @@ def test_the_audit_log_has_who_did_what(guarded, tmp_path):
     assert 'martlet_refused_rights_total' in metrics
 
 
-# Commands
+# CLI commands
 
-def test_commands_create_list_explain_and_delete_rules(guarded):
+def test_cli_creates_lists_explains_and_deletes_acls(guarded):
     def acl(*words, **options):
         return guarded.admin("acl", *words, **options)
 

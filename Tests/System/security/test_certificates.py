@@ -1,4 +1,4 @@
-"""What certificates say of clients, and how those of a listener change while it serves."""
+"""Mapping client certificates to principals, and rotating the certificates of a running listener."""
 import hashlib
 import json
 import signal
@@ -13,18 +13,18 @@ from harness import BINARY, until
 from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
 
 
-def served(broker):
-    """The digest of the certificate that a new connection gets."""
+def served_fingerprint(broker):
+    """Returns the fingerprint of the certificate that the broker presents on a new connection."""
     with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
         with ssl.create_default_context(cafile=broker.trust).wrap_socket(plain, server_hostname="localhost") as secure:
             return hashlib.sha256(secure.getpeercert(binary_form=True)).hexdigest()
 
 
-def digest(file):
+def fingerprint(file):
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(file.read_text().split("-----BEGIN PRIVATE")[0])).hexdigest()
 
 
-def test_rules_make_users_of_the_names_in_certificates(make_secured, certificates, tmp_path):  # noqa: F811
+def test_mapping_rules_derive_principals_from_certificate_subjects(make_secured, certificates, tmp_path):  # noqa: F811
     broker = make_secured(
         "ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem",
         r"listener.name.ssl.ssl.principal.mapping.rules=RULE:^OU=ops,CN=(\w+)$/$1/U, RULE:^CN=Ann,.*$/ann/")
@@ -32,7 +32,7 @@ def test_rules_make_users_of_the_names_in_certificates(make_secured, certificate
     odd = sign(tmp_path, certificates, "odd", '/O=Bäcker, "Söhne" & Co/CN=x\\+y/emailAddress=x@example.org')
     refused = broker.martlet("topic", "list", "--timeout", "2s", properties=[f"ssl.keystore.location={odd}"])
     assert refused.returncode == 5, refused
-    # The name is that of Java, so that a rule can be copied from the log, which has ' for ".
+    # The distinguished name is in Java's format, so that it can be copied from the log into a rule. The log replaces " with '.
     name = r"1.2.840.113549.1.9.1=#160d78406578616d706c652e6f7267,CN=x\+y,O=Bäcker\, \'Söhne\' & Co"
     log = until(lambda: (text := broker.log.read_text()) and "no rule of ssl.principal.mapping.rules" in text and text)
     assert name in log, log
@@ -42,12 +42,12 @@ def test_rules_make_users_of_the_names_in_certificates(make_secured, certificate
     ("default", "is no rule"), ("RULE:^CN=(.*/$1/", "is no regular expression"), ("RULE:a/b", "lacks a /"),
     ("", "there is no rule"),
 ])
-def test_rules_that_are_not_understood_stop_the_start(starts, certificates, rules, reason):  # noqa: F811
-    said = starts(f"ssl.keystore.location={certificates}/broker.pem", f"ssl.principal.mapping.rules={rules}")
-    assert reason in said and "ssl.principal.mapping.rules" in said, said
+def test_invalid_mapping_rules_prevent_startup(starts, certificates, rules, reason):  # noqa: F811
+    output = starts(f"ssl.keystore.location={certificates}/broker.pem", f"ssl.principal.mapping.rules={rules}")
+    assert reason in output and "ssl.principal.mapping.rules" in output, output
 
 
-def change(broker, *settings, code=0):
+def alter_config(broker, *settings, code=0):
     done = subprocess.run(
         [str(BINARY), "cluster", "set", "--node", "1", *settings, "-b", broker.address], capture_output=True, text=True)
     assert done.returncode == code, done
@@ -55,37 +55,37 @@ def change(broker, *settings, code=0):
     return done.stderr
 
 
-def test_a_certificate_may_change_its_names_where_that_is_allowed(make_secured, certificates, tmp_path):  # noqa: F811
+def test_certificate_dn_and_san_can_change_when_allowed(make_secured, certificates, tmp_path):  # noqa: F811
     broker = make_secured("ssl.allow.dn.changes=true", "ssl.allow.san.changes=true")
     other = sign(tmp_path, certificates, "other", "/CN=other/OU=ops", names="DNS:localhost")
-    change(broker, f"listener.name.ssl.ssl.keystore.location={other}")
-    until(lambda: served(broker) == digest(other))
+    alter_config(broker, f"listener.name.ssl.ssl.keystore.location={other}")
+    until(lambda: served_fingerprint(broker) == fingerprint(other))
 
 
-def test_a_command_changes_the_certificate_of_a_running_listener(make_secured, certificates, tmp_path):  # noqa: F811
+def test_cli_rotates_the_certificate_of_a_running_listener(make_secured, certificates, tmp_path):  # noqa: F811
     key = "listener.name.ssl.ssl.keystore"
     broker = make_secured()
-    first = served(broker)
+    first = served_fingerprint(broker)
 
     with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
         with ssl.create_default_context(cafile=broker.trust).wrap_socket(plain, server_hostname="localhost") as old:
-            # Another name, fewer host names, and no certificate at all.
+            # A different DN, fewer SANs and a missing file are all rejected.
             other = sign(tmp_path, certificates, "other", "/CN=other/OU=ops")
-            assert "ssl.allow.dn.changes" in change(broker, f"{key}.location={other}", code=1)
+            assert "ssl.allow.dn.changes" in alter_config(broker, f"{key}.location={other}", code=1)
             fewer = sign(tmp_path, certificates, "fewer", "/CN=broker/OU=ops", names="DNS:localhost")
-            assert "ssl.allow.san.changes" in change(broker, f"{key}.location={fewer}", code=1)
-            assert "there is no such file" in change(broker, f"{key}.location={tmp_path}/nowhere", code=1)
-            assert served(broker) == first
+            assert "ssl.allow.san.changes" in alter_config(broker, f"{key}.location={fewer}", code=1)
+            assert "there is no such file" in alter_config(broker, f"{key}.location={tmp_path}/nowhere", code=1)
+            assert served_fingerprint(broker) == first
 
             new = sign(tmp_path, certificates, "new", "/CN=broker/OU=ops")
-            change(broker, f"{key}.location={new}", f"{key}.password={PASSWORD}")
-            until(lambda: served(broker) == digest(new))
-            # The same names again: the file is read anew.
+            alter_config(broker, f"{key}.location={new}", f"{key}.password={PASSWORD}")
+            until(lambda: served_fingerprint(broker) == fingerprint(new))
+            # Setting the same path again reloads the file.
             newer = sign(tmp_path, certificates, "newer", "/CN=broker/OU=ops", names="DNS:localhost,IP:127.0.0.1,DNS:more")
             new.write_bytes(newer.read_bytes())
-            change(broker, f"{key}.location={new}")
-            until(lambda: served(broker) == digest(newer))
-            # The connection from before still works: ApiVersions, version 0.
+            alter_config(broker, f"{key}.location={new}")
+            until(lambda: served_fingerprint(broker) == fingerprint(newer))
+            # The existing connection still works: send ApiVersions v0.
             old.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))
             assert old.recv(8)[4:] == bytes.fromhex("00000007")
 
@@ -97,17 +97,17 @@ def test_a_command_changes_the_certificate_of_a_running_listener(make_secured, c
     image = subprocess.run(
         [str(BINARY), "cluster", "image", str(broker.folder), "-o", "json"], capture_output=True, text=True).stdout
     assert f'"{key}.password":"[hidden]"' in image and PASSWORD not in image
-    # It stays over a restart, and a file that is gone then does not: the configuration has one.
+    # The dynamic setting survives a restart. If its file is missing at startup, the statically configured keystore is used.
     broker.stop()
     broker.start()
-    assert served(broker) == digest(newer)
+    assert served_fingerprint(broker) == fingerprint(newer)
     broker.stop()
     new.unlink()
     broker.start()
-    assert served(broker) == first
+    assert served_fingerprint(broker) == first
 
 
-def test_a_certificate_that_ends_soon_is_reported(make_secured, certificates, tmp_path):  # noqa: F811
+def test_expiring_certificate_is_reported(make_secured, certificates, tmp_path):  # noqa: F811
     own = sign(tmp_path, certificates, "own", "/CN=broker/OU=ops", days=8)
     broker = make_secured(f"listener.name.ssl.ssl.keystore.location={own}", SETTING)
 
@@ -135,11 +135,11 @@ def test_a_certificate_that_ends_soon_is_reported(make_secured, certificates, tm
     until(lambda: health() == [])
 
 
-def test_stores_of_older_programs_are_explained(starts, certificates, tmp_path):  # noqa: F811
+def test_legacy_keystores_give_helpful_errors(starts, certificates, tmp_path):  # noqa: F811
     openssl(tmp_path, "pkcs12", "-export", "-legacy", "-in", certificates / "broker.crt", "-inkey", certificates / "broker.key",
             "-passout", f"pass:{PASSWORD}", "-out", "old.p12")
-    said = starts(f"ssl.keystore.location={tmp_path}/old.p12", f"ssl.keystore.password={PASSWORD}")
-    assert "openssl pkcs12 -legacy" in said, said
+    output = starts(f"ssl.keystore.location={tmp_path}/old.p12", f"ssl.keystore.password={PASSWORD}")
+    assert "openssl pkcs12 -legacy" in output, output
     assert "needs a password" in starts(f"ssl.keystore.location={certificates}/broker.p12")
     openssl(tmp_path, "rsa", "-aes256", "-traditional", "-in", certificates / "broker.key", "-passout", "pass:x", "-out",
             "locked.key")
@@ -151,7 +151,7 @@ def test_stores_of_older_programs_are_explained(starts, certificates, tmp_path):
     assert "are both set" in starts(f"ssl.keystore.location={certificates}/broker.pem", f"ssl.keystore.certificate.chain={text}")
 
 
-def test_a_client_with_a_certificate_resumes_its_session(make_secured, certificates):  # noqa: F811
+def test_client_with_a_certificate_resumes_its_tls_session(make_secured, certificates):  # noqa: F811
     broker = make_secured("ssl.client.auth=required", f"ssl.truststore.location={certificates}/ca.pem")
     for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
         context = ssl.create_default_context(cafile=broker.trust)

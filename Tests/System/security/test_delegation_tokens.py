@@ -1,4 +1,4 @@
-"""Delegation tokens (KIP-48): programs log in for a user without the password."""
+"""Delegation tokens (KIP-48), which let an application authenticate as a user without that user's password."""
 import json
 import struct
 import time
@@ -11,9 +11,9 @@ from raw_client import RawClient
 from sasl_fixtures import Guarded
 
 SECRET = "delegation.token.secret.key=one-for-all-nodes"
-RULES = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+ACL_SETTINGS = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 PASSWORDS = {"alice": "al=ice, secret", "bob": "b"}
-# Errors by their numbers in the protocol.
+# Kafka protocol error codes.
 DISABLED, NOT_FOUND, NOT_OWNER, NOT_ALLOWED, NOT_AUTHORIZED, EXPIRED, WRONG_TYPE = 61, 62, 63, 64, 65, 66, 67
 
 
@@ -22,15 +22,15 @@ def text(value):
 
 
 class Client(RawClient):
-    """Asks for tokens by hand, so that every error shows."""
+    """Sends raw delegation token requests, so that tests can see every error code."""
 
-    def __init__(self, guarded, user=None):
-        super().__init__(guarded.guarded if user else guarded.address)
+    def __init__(self, broker, user=None):
+        super().__init__(broker.guarded if user else broker.address)
         if user:
             assert self.login(user, PASSWORDS[user])[0] == 0
 
     def create(self, renewers=(), life=-1):
-        """The error, the last end, the id and the secret of a new token."""
+        """Creates a token. Returns the error code, max timestamp, token ID and HMAC."""
         body = struct.pack(">i", len(renewers)) + b"".join(text(kind) + text(name) for kind, name in renewers)
         self.request(38, 1, body + struct.pack(">q", life))
         response = self.response()
@@ -44,7 +44,7 @@ class Client(RawClient):
         return code, end, token, rest[4:4 + struct.unpack_from(">i", rest)[0]]
 
     def change(self, key, secret, period):
-        """The error and the new end, after Renew (39) or Expire (40)."""
+        """Sends RenewDelegationToken (39) or ExpireDelegationToken (40). Returns the error code and the new expiry timestamp."""
         self.request(key, 1, struct.pack(">i", len(secret)) + secret + struct.pack(">q", period))
         return struct.unpack_from(">hq", self.response())
 
@@ -56,7 +56,7 @@ class Client(RawClient):
 
 
 @pytest.fixture
-def make_guarded(tmp_path):
+def make_sasl_broker(tmp_path):
     brokers = []
 
     def make(*settings):
@@ -69,22 +69,22 @@ def make_guarded(tmp_path):
             broker.kill()
 
 
-def new_token(guarded, *words, user="alice"):
-    """A token by our own command, as a login."""
-    done = guarded.command("token", "create", "-o", "json", *words, user=user, password=PASSWORDS[user])
+def new_token(broker, *words, user="alice"):
+    """Creates a token with the martlet CLI. Returns the token and its SCRAM credentials."""
+    done = broker.command("token", "create", "-o", "json", *words, user=user, password=PASSWORDS[user])
     assert done.returncode == 0, done
     token = json.loads(done.stdout)
     return token, Login("SCRAM-SHA-256", token["id"], token["secret"])
 
 
-def test_every_client_logs_in_with_a_token(make_guarded, monkeypatch):
-    guarded = make_guarded(SECRET)
-    _, login = new_token(guarded)
-    # These clients cannot say that they have a token, as KIP-48 wants it.
-    round_trips(guarded.guarded, login, confluent, aiokafka, kcat, martlet)
-    round_trips(guarded.guarded, Login("SCRAM-SHA-512", login.user, login.password), confluent, kafka_python)
+def test_every_client_authenticates_with_a_delegation_token(make_sasl_broker, monkeypatch):
+    broker = make_sasl_broker(SECRET)
+    _, login = new_token(broker)
+    # These clients cannot send the `tokenauth` SCRAM extension that KIP-48 specifies.
+    round_trips(broker.guarded, login, confluent, aiokafka, kcat, martlet)
+    round_trips(broker.guarded, Login("SCRAM-SHA-512", login.user, login.password), confluent, kafka_python)
 
-    # As Java's clients log in.
+    # Send the extension, as the Java client does.
     first = scram.ScramClient.first_message
 
     def with_extension(self):
@@ -93,85 +93,85 @@ def test_every_client_logs_in_with_a_token(make_guarded, monkeypatch):
         return message
 
     monkeypatch.setattr(scram.ScramClient, "first_message", with_extension)
-    kafka_python(guarded.guarded, "extension", login)
+    kafka_python(broker.guarded, "extension", login)
 
 
-def test_a_command_makes_the_properties_of_a_client(make_guarded, tmp_path):
-    guarded = make_guarded(SECRET)
-    done = guarded.command("token", "create", user="alice", password=PASSWORDS["alice"])
+def test_token_create_prints_client_properties(make_sasl_broker, tmp_path):
+    broker = make_sasl_broker(SECRET)
+    done = broker.command("token", "create", user="alice", password=PASSWORDS["alice"])
     file = tmp_path / "job.properties"
     file.write_bytes(b"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n" + done.stdout)
-    again = guarded.run("token", "create", "--command-config", str(file))
+    again = broker.run("token", "create", "--command-config", str(file))
     assert again.returncode != 0 and b"other means than a delegation token" in again.stderr, again
-    assert guarded.run("topic", "list", "--command-config", str(file)).returncode == 0
-    # The owner still lists it, renews it and ends it.
-    listed = json.loads(guarded.command("token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)
+    assert broker.run("topic", "list", "--command-config", str(file)).returncode == 0
+    # The owner can still list, renew and expire the token.
+    listed = json.loads(broker.command("token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)
     assert [token["owner"] for token in listed] == ["User:alice"]
     for words in (("renew", "--for", "2h"), ("expire",)):
-        done = guarded.command("token", words[0], listed[0]["id"], *words[1:], user="alice", password=PASSWORDS["alice"])
+        done = broker.command("token", words[0], listed[0]["id"], *words[1:], user="alice", password=PASSWORDS["alice"])
         assert done.returncode == 0 and listed[0]["id"].encode() in done.stderr, done
-    assert guarded.run("topic", "list", "--command-config", str(file)).returncode != 0
+    assert broker.run("topic", "list", "--command-config", str(file)).returncode != 0
 
 
-def test_who_may_do_what_with_a_token(make_guarded):
-    guarded = make_guarded(SECRET, *RULES)
-    alice, bob = Client(guarded, "alice"), Client(guarded, "bob")
+def test_token_operations_are_authorized(make_sasl_broker):
+    broker = make_sasl_broker(SECRET, *ACL_SETTINGS)
+    alice, bob = Client(broker, "alice"), Client(broker, "bob")
     code, end, name, secret = alice.create(life=3_600_000)
     assert code == 0 and len(secret) == 64 and end < (time.time() + 3601) * 1000
-    # Nobody else may change it, or sees it.
+    # Other users can neither change nor see the token.
     assert bob.renew(secret) == (NOT_OWNER, 0) and bob.expire(secret) == (NOT_OWNER, 0)
-    listed = guarded.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"])
+    listed = broker.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"])
     assert json.loads(listed.stdout) == []
-    done = guarded.command("token", "renew", name, user="bob", password=PASSWORDS["bob"])
+    done = broker.command("token", "renew", name, user="bob", password=PASSWORDS["bob"])
     assert done.returncode == 3 and b"there is no token" in done.stderr, done
-    # The life has a limit that no renewal passes.
+    # A renewal cannot extend the token beyond its maximum lifetime.
     assert alice.renew(secret) == (0, end) and alice.renew(secret, 1 << 62) == (0, end)
     assert alice.renew(secret, 60_000)[1] < (time.time() + 61) * 1000
-    # A renewer is a user.
+    # A renewer must have the principal type User.
     assert alice.create(renewers=[("Group", "bob")])[0] == WRONG_TYPE
     _, _, _, shared = alice.create(renewers=[("User", "bob")])
     assert bob.renew(shared)[0] == 0
-    assert len(json.loads(guarded.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"]).stdout)) == 1
+    assert len(json.loads(broker.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"]).stdout)) == 1
     assert bob.expire(shared)[0] == 0 and bob.renew(shared) == (NOT_FOUND, 0)
     assert alice.renew(b"x") == (NOT_FOUND, 0) and alice.expire(b"") == (NOT_FOUND, 0)
-    # A token in the name of another user takes a right.
-    done = guarded.command("token", "create", "--owner", "alice", user="bob", password=PASSWORDS["bob"])
+    # Creating a token on behalf of another user requires permission.
+    done = broker.command("token", "create", "--owner", "alice", user="bob", password=PASSWORDS["bob"])
     assert done.returncode != 0 and b"may not do this" in done.stderr, done
 
 
-def test_a_token_ends_and_gets_no_other_one(make_guarded):
-    guarded = make_guarded(SECRET, "delegation.token.expiry.check.interval.ms=500")
-    alice = Client(guarded, "alice")
+def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_broker):
+    broker = make_sasl_broker(SECRET, "delegation.token.expiry.check.interval.ms=500")
+    alice = Client(broker, "alice")
     _, _, name, secret = alice.create()
-    token, login = new_token(guarded)
-    martlet(guarded.guarded, "t", login)
-    ended = guarded.metric("martlet_login_sessions_ended_total", "CLIENTS")
-    # A connection with a token ends with it.
-    assert guarded.command("token", "expire", token["id"], "--in", "8s", user="alice", password=PASSWORDS["alice"]).returncode == 0
-    client = RawClient(guarded.guarded)
+    token, login = new_token(broker)
+    martlet(broker.guarded, "t", login)
+    ended = broker.metric("martlet_login_sessions_ended_total", "CLIENTS")
+    # A connection authenticated with a token is closed when the token expires.
+    assert broker.command("token", "expire", token["id"], "--in", "8s", user="alice", password=PASSWORDS["alice"]).returncode == 0
+    client = RawClient(broker.guarded)
     code, life = client.scram(login.user, login.password)
     assert code == 0 and 0 < life <= 8000
-    until(lambda: guarded.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
+    until(lambda: broker.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
     assert not client.metadata()
-    done = guarded.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")
+    done = broker.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")
     assert done.returncode != 0 and b"the login failed" in done.stderr
-    until(lambda: len(json.loads(guarded.command(
+    until(lambda: len(json.loads(broker.command(
         "token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)) == 1, 30)
-    # The other one outlives a restart.
-    guarded.stop()
-    guarded.start()
-    assert Client(guarded, "alice").renew(secret)[0] == 0
-    done = guarded.command("token", "list", user="alice", password=PASSWORDS["alice"])
+    # The other token survives a restart.
+    broker.stop()
+    broker.start()
+    assert Client(broker, "alice").renew(secret)[0] == 0
+    done = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
     assert name.encode() in done.stdout
 
 
-def test_listeners_without_logins_and_nodes_without_a_secret_have_no_tokens(make_guarded):
-    guarded = make_guarded(SECRET)
-    nobody = Client(guarded)
-    assert nobody.create()[0] == NOT_ALLOWED
-    assert nobody.renew(b"x") == (NOT_ALLOWED, -1) and nobody.expire(b"x") == (NOT_ALLOWED, -1)
-    guarded = make_guarded()
-    alice = Client(guarded, "alice")
+def test_tokens_require_an_authenticated_listener_and_a_secret_key(make_sasl_broker):
+    broker = make_sasl_broker(SECRET)
+    anonymous = Client(broker)
+    assert anonymous.create()[0] == NOT_ALLOWED
+    assert anonymous.renew(b"x") == (NOT_ALLOWED, -1) and anonymous.expire(b"x") == (NOT_ALLOWED, -1)
+    broker = make_sasl_broker()
+    alice = Client(broker, "alice")
     assert alice.create()[0] == DISABLED and alice.renew(b"x")[0] == DISABLED
-    done = guarded.command("token", "list", user="alice", password=PASSWORDS["alice"])
+    done = broker.command("token", "list", user="alice", password=PASSWORDS["alice"])
     assert done.returncode != 0 and b"delegation.token.secret.key" in done.stderr, done

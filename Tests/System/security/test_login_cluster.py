@@ -1,4 +1,4 @@
-"""Three nodes that log in at each other by tokens of an issuer, and again and again, while clients of every kind use them."""
+"""Three nodes that authenticate and repeatedly reauthenticate to each other with OAuth tokens, while serving every client."""
 import json
 import subprocess
 import threading
@@ -91,10 +91,10 @@ def cluster(request, tmp_path, certificates):  # noqa: F811
 
 
 @pytest.mark.release
-def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster):
+def test_every_client_authenticates_to_a_cluster_with_inter_node_oauth(cluster):
     cluster.run("cluster", "health", "--wait", "1m")
     cluster.run("user", "create", "dora", "--password-file", "-", input="d")
-    # librdkafka asks for metadata by another user's connection, so that each client has a topic of its own.
+    # librdkafka requests metadata over another user's connection, so each client uses its own topic.
     round_trips(cluster.address, Login("PLAIN", "alice", "a", trust=cluster.trust))
     for bits in (256, 512):
         round_trips(cluster.address, Login(f"SCRAM-SHA-{bits}", "dora", "d", trust=cluster.trust))
@@ -108,7 +108,7 @@ def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster
     martlet(cluster.address, "delegated", delegated)
     confluent(cluster.address, "delegated-2", delegated)
 
-    # Nodes have logged in several times on the same connections, and with several tokens.
+    # The nodes have reauthenticated several times on the same connections, with several different tokens.
     until(lambda: cluster.issuer.asked.count("/token") > 6)
     assert cluster.metric("martlet_logins_total", 'listener="CONTROLLER"', "accepted") > 6
     assert cluster.metric("martlet_login_sessions_ended_total", 'listener="CONTROLLER"') == 0
@@ -118,7 +118,7 @@ def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster
 
 
 @pytest.mark.parametrize("cluster", ["PLAINTEXT"], indirect=True)
-def test_brokers_ask_each_other_for_the_lag_with_their_own_login_and_not_with_that_for_controllers(cluster):
+def test_lag_requests_use_inter_broker_rather_than_controller_credentials(cluster):
     cluster.run("cluster", "health", "--wait", "1m")
     cluster.run("topic", "create", "t", "--partitions", "3", "-r", "1", "-c", "min.insync.replicas=1")
     for partition in range(3):
@@ -127,8 +127,8 @@ def test_brokers_ask_each_other_for_the_lag_with_their_own_login_and_not_with_th
     until(lambda: cluster.metric("martlet_group_lag_records", 'group="g"') == 6, 60)
 
 
-def test_a_password_is_changed_while_a_client_works(cluster):
-    """The client learns the new one, and no request of it fails."""
+def test_password_rotation_while_a_client_is_producing(cluster):
+    """The client is given the new password, and none of its requests fail."""
     cluster.run("cluster", "health", "--wait", "1m")
     cluster.run("topic", "create", "t", "--partitions", "3")
     cluster.run("user", "create", "dora", "--password-file", "-", input="old")
@@ -147,8 +147,8 @@ def test_a_password_is_changed_while_a_client_works(cluster):
             sent += 1
             producer.poll(0.002)
 
-    def passes_logins(count):
-        """The client has logged in again so many times, and its records arrive."""
+    def wait_for_reauthentications(count):
+        """Waits until the client has reauthenticated `count` times and more of its records have been delivered."""
         before, logins = len(delivered), cluster.metric("martlet_logins_total", login.mechanism, "accepted")
         until(lambda: cluster.metric("martlet_logins_total", login.mechanism, "accepted") >= logins + count)
         until(lambda: len(delivered) > before + 100 or problems)
@@ -156,10 +156,10 @@ def test_a_password_is_changed_while_a_client_works(cluster):
     thread = threading.Thread(target=work)
     thread.start()
     try:
-        passes_logins(3)
+        wait_for_reauthentications(3)
         cluster.run("user", "create", "dora", "--password-file", "-", input="new")
         producer.set_sasl_credentials("dora", "new")
-        passes_logins(10)
+        wait_for_reauthentications(10)
     finally:
         stopped.set()
         thread.join()

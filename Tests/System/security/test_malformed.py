@@ -1,4 +1,4 @@
-"""Requests that are none cost no memory and harm nobody else."""
+"""Malformed requests must not consume memory or affect other clients."""
 import contextlib
 import os
 import random
@@ -16,17 +16,17 @@ GROWTH_KIB_MAX = 48 * 1024
 API_VERSIONS = struct.pack(">ihhih", 14, 18, 0, 7, 4) + b"good"
 
 
-def malformed(chance: random.Random) -> bytes:
-    """Bytes that are no request: wild lengths, versions and arrays, and noise."""
-    noise = chance.randbytes(chance.randrange(0, 300))
-    header = struct.pack(">hhih", chance.choice([0, 1, 2, 3, 18, 19, 44]), chance.randrange(0, 20), 1, -1)
-    wild_array = struct.pack(">i", chance.choice([-2, 1 << 20, (1 << 31) - 1])) + noise
-    body = chance.choice([noise, header + noise, header + wild_array])
-    length = chance.choice([len(body), len(body) + 7, (1 << 31) - 1, -1, 90 << 20])
+def malformed(rng: random.Random) -> bytes:
+    """Returns an invalid request, built from bad lengths, versions and array sizes and from random bytes."""
+    noise = rng.randbytes(rng.randrange(0, 300))
+    header = struct.pack(">hhih", rng.choice([0, 1, 2, 3, 18, 19, 44]), rng.randrange(0, 20), 1, -1)
+    wild_array = struct.pack(">i", rng.choice([-2, 1 << 20, (1 << 31) - 1])) + noise
+    body = rng.choice([noise, header + noise, header + wild_array])
+    length = rng.choice([len(body), len(body) + 7, (1 << 31) - 1, -1, 90 << 20])
     return struct.pack(">i", length) + body
 
 
-def answer_of(connection) -> bytes:
+def read_response(connection) -> bytes:
     connection.settimeout(0.05)
     try:
         return connection.recv(1 << 16)
@@ -34,38 +34,38 @@ def answer_of(connection) -> bytes:
         return b""
 
 
-def test_memory_stays_bounded_and_others_are_served(broker):
-    chance = random.Random(20261121)
-    witness = socket.create_connection(("127.0.0.1", broker.port))
+def test_memory_stays_bounded_and_other_clients_are_served(broker):
+    rng = random.Random(20261121)
+    healthy_client = socket.create_connection(("127.0.0.1", broker.port))
     before = broker.resident_kib()
     held = []
     for _ in range(COUNT):
         connection = socket.create_connection(("127.0.0.1", broker.port))
-        connection.sendall(malformed(chance))
-        answer_of(connection)
+        connection.sendall(malformed(rng))
+        read_response(connection)
         held.append(connection)
-        witness.sendall(API_VERSIONS)
-        length, correlation = struct.unpack(">ii", witness.recv(8, socket.MSG_WAITALL))
+        healthy_client.sendall(API_VERSIONS)
+        length, correlation = struct.unpack(">ii", healthy_client.recv(8, socket.MSG_WAITALL))
         assert correlation == 7
-        witness.recv(length - 4, socket.MSG_WAITALL)
+        healthy_client.recv(length - 4, socket.MSG_WAITALL)
     assert broker.is_running()
     assert broker.resident_kib() - before < GROWTH_KIB_MAX
     for connection in held:
         connection.close()
 
 
-def test_requests_that_stop_half_way_take_no_more_memory_than_their_limit(make_broker):
+def test_partial_requests_stay_within_the_request_memory_limit(make_broker):
     broker = make_broker("queued.max.request.bytes=33554432")
     subprocess.run([BINARY, "topic", "create", "t", "-b", broker.address, "-c", "max.message.bytes=6000000"], check=True)
     before = broker.resident_kib()
-    # The first 4 MB of a produce of 5 MB.
+    # The first 4 MB of a 5 MB Produce request.
     part = struct.pack(">ihhih4s", 5_000_000, 0, 9, 1, 4, b"half") + bytes(4_000_000)
     held = []
     for _ in range(60):
         connection = socket.create_connection(("127.0.0.1", broker.port))
         connection.setblocking(False)
         held.append([connection, memoryview(part)])
-    # Until nothing more is taken for a second.
+    # Send until the sockets have accepted no data for one second.
     idle = 0
     while idle < 20:
         sent = 0
@@ -76,12 +76,12 @@ def test_requests_that_stop_half_way_take_no_more_memory_than_their_limit(make_b
         idle = 0 if sent else idle + 1
         if not sent:
             time.sleep(0.05)
-    # A broker that stood still for that second has yet to read what the kernel took.
+    # If the broker stalled during that second, it has yet to read the data that the kernel buffered.
     held_bytes = until(lambda: (found := figures(broker)["martlet_request_bytes_held"]) > 20_000_000 and found, 60)
-    # One request of each loop may go beyond the limit.
+    # One request per event loop may exceed the limit.
     assert held_bytes < 34_000_000 + 5_000_000 * os.cpu_count()
     assert broker.resident_kib() - before < 100 * 1024
-    # Others are served, and large requests when there is room again.
+    # Small requests are still served, and large ones are served once memory is available again.
     produced = subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=b"small\n", timeout=30)
     assert produced.returncode == 0
     for connection, _ in held:

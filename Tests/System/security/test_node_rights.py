@@ -1,11 +1,11 @@
-"""A node that the others refuse, since their access rules do not let it in."""
+"""Diagnostics for a node that is rejected by the other nodes' ACLs."""
 from harness import free_port, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
-def test_a_node_without_rights_is_told_what_it_lacks(make_node):  # noqa: F811
+def test_unauthorized_node_logs_the_missing_permission(make_node):  # noqa: F811
     controller = free_port()
     voters = f"1@127.0.0.1:{controller}"
     first = make_node(
@@ -15,7 +15,7 @@ def test_a_node_without_rights_is_told_what_it_lacks(make_node):  # noqa: F811
     second.start()
     refused = until(lambda: second.log.exists() and (text := second.log.read_text()) and "super.users" in text and text)
     assert "martlet acl add --allow USER --operation cluster-action --cluster" in refused, refused
-    # The controller names the user, as the rule needs it.
+    # The controller logs the principal in the form needed for an ACL.
     assert '"principal":"User:ANONYMOUS"' in first.log.read_text()
     first.kill()
     first.settings["super.users"] = "User:admin;User:ANONYMOUS"
@@ -23,7 +23,7 @@ def test_a_node_without_rights_is_told_what_it_lacks(make_node):  # noqa: F811
     until(lambda: " started " in second.log.read_text())
 
 
-def test_the_voters_of_a_quorum_without_rights_are_told_what_they_lack(make_node):  # noqa: F811
+def test_unauthorized_quorum_voters_log_the_missing_permission(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
     voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
     nodes = [make_node(port, controller_quorum_voters=voters, authorizer_class_name=AUTHORIZER) for port in controllers]

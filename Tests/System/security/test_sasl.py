@@ -1,4 +1,4 @@
-"""Logins with passwords: for clients of every kind, and between the nodes of a cluster."""
+"""SASL password authentication, for every client library and between the nodes of a cluster."""
 import json
 import os
 import socket
@@ -21,7 +21,7 @@ def guarded(tmp_path):
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-def test_every_client_logs_in(guarded, tmp_path, mechanism):
+def test_every_client_authenticates_with_a_password(guarded, tmp_path, mechanism):
     user, password = ("alice", "al=ice, secret") if mechanism == "PLAIN" else ("zoë,=", "a paßword")
     if mechanism != "PLAIN":
         file = tmp_path / "password"
@@ -29,14 +29,14 @@ def test_every_client_logs_in(guarded, tmp_path, mechanism):
         done = guarded.user("create", user, "--password-file", str(file))
         assert done.returncode == 0, done
     login = Login(mechanism, user, password)
-    # kafka-python and aiokafka do not escape the name of a user.
+    # kafka-python and aiokafka do not escape the SCRAM user name.
     round_trips(guarded.guarded, login, *([confluent, kcat, martlet] if mechanism != "PLAIN" else []))
     if mechanism != "PLAIN":
         guarded.user("create", "plain=name", "--password-file", str(file))
         round_trips(guarded.guarded, Login(mechanism, "plain=name", password), kafka_python, aiokafka)
 
 
-def test_who_has_no_password_is_refused(guarded):
+def test_invalid_or_missing_credentials_are_rejected(guarded):
     guarded.user("create", "carol", "--password-file", "-", input="right")
     for user, password, mechanism in [
             ("alice", "al=ice", "PLAIN"), ("alice", "al=ice, secret2", "PLAIN"), ("nobody", "x", "PLAIN"),
@@ -44,12 +44,12 @@ def test_who_has_no_password_is_refused(guarded):
             ("alice", "al=ice, secret", "SCRAM-SHA-512")]:
         done = guarded.command("topic", "list", user=user, password=password, mechanism=mechanism)
         assert done.returncode != 0 and b"the login failed" in done.stderr, (user, done)
-    # A wrong password stays wrong, however long one waits.
+    # An authentication failure is not retried, however long --wait is.
     waiting = guarded.command("cluster", "health", "--wait", "10m", "--timeout", "1s", user="nobody", password="x")
     assert waiting.returncode == 4 and b"the login failed" in waiting.stderr, waiting
     log = guarded.log.read_text()
     assert "refused a login" in log and "al=ice" not in log and "right" not in log
-    # A client without a login, and one that sends much before it.
+    # Try a client that does not authenticate, and one that starts a large request before authenticating.
     done = subprocess.run(
         [str(BINARY), "topic", "list", "-b", guarded.guarded, "--timeout", "2s"], capture_output=True, timeout=60)
     assert done.returncode == 5
@@ -59,7 +59,7 @@ def test_who_has_no_password_is_refused(guarded):
         assert flood.recv(1) == b""
 
 
-def test_users_are_made_changed_and_deleted(guarded):
+def test_create_update_and_delete_scram_users(guarded):
     first = guarded.user("create", "dora").stdout.strip()
     second = guarded.user("create", "dora").stdout.strip()
     assert len(first) == 24 and first != second
@@ -75,7 +75,7 @@ def test_users_are_made_changed_and_deleted(guarded):
     assert guarded.command("topic", "list", user="dora", password=second, mechanism="SCRAM-SHA-256").returncode != 0
 
 
-def test_a_silent_client_is_closed(guarded):
+def test_idle_unauthenticated_connection_is_closed(guarded):
     host, port = guarded.guarded.split(":")
     with socket.create_connection((host, int(port))) as silent:
         began = time.monotonic()
@@ -91,7 +91,7 @@ def test_a_silent_client_is_closed(guarded):
     (["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config="
       "org.apache.kafka.common.security.scram.ScramLoginModule required;"], "PLAIN needs PlainLoginModule"),
 ])
-def test_logins_that_cannot_work_stop_the_start(tmp_path, settings, reason):
+def test_invalid_sasl_settings_prevent_startup(tmp_path, settings, reason):
     words = [flag for setting in settings for flag in ("--set", setting)]
     done = subprocess.run(
         [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set",
@@ -101,9 +101,10 @@ def test_logins_that_cannot_work_stop_the_start(tmp_path, settings, reason):
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-def test_a_file_gets_its_logins_after_the_format(tmp_path, mechanism):
-    """Test suites of client libraries format the folder with a file that lacks the mechanisms, and add them before the start. The
-    passwords are in a file for Java."""
+def test_sasl_settings_can_be_added_after_formatting_storage(tmp_path, mechanism):
+    """The test suites of client libraries format storage with a configuration that has no SASL mechanisms, and add the mechanisms
+    before starting the broker. The passwords are in a JAAS file.
+    """
     ports = [free_port(), free_port()]
     address = f"127.0.0.1:{ports[0]}"
     listeners = f"SASL_PLAINTEXT://{address},CONTROLLER://127.0.0.1:{ports[1]}"
@@ -121,22 +122,22 @@ def test_a_file_gets_its_logins_after_the_format(tmp_path, mechanism):
         [str(BINARY), "storage", "format", "--standalone", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", str(file), *first],
         capture_output=True, text=True, timeout=60)
     assert done.returncode == 0 and "the node will not start yet: sasl.enabled.mechanisms" in done.stderr, done
-    # The start needs them.
+    # The broker does not start without the mechanisms.
     assert subprocess.run([str(BINARY), "broker", str(file)], capture_output=True, timeout=60).returncode == 1
     file.write_text("\n".join([
         *lines, f"sasl.enabled.mechanisms={mechanism}", f"sasl.mechanism.inter.broker.protocol={mechanism}",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]))
     module = "plain.PlainLoginModule" if mechanism == "PLAIN" else "scram.ScramLoginModule"
     users = ' user_alice="alice-secret"' if mechanism == "PLAIN" else ""
-    logins = tmp_path / "jaas.conf"
-    logins.write_text(
+    jaas_file = tmp_path / "jaas.conf"
+    jaas_file.write_text(
         f'KafkaServer {{\n    org.apache.kafka.common.security.{module} required username="alice" password="alice-secret"{users};'
         "\n\n};\nClient {};\n")
     log = tmp_path / "log"
     with log.open("w") as output:
         process = subprocess.Popen(
             [str(BINARY), "broker", str(file)], stderr=output,
-            env={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={logins}", "MARTLET_ADMIN_LISTENER": ""})
+            env={**os.environ, "KAFKA_OPTS": f"-Djava.security.auth.login.config={jaas_file}", "MARTLET_ADMIN_LISTENER": ""})
     try:
         until(lambda: process.poll() is not None or "RECOVERY to RUNNING" in log.read_text())
         assert process.poll() is None, log.read_text()
@@ -147,7 +148,7 @@ def test_a_file_gets_its_logins_after_the_format(tmp_path, mechanism):
         process.wait()
 
 
-def test_the_nodes_of_a_cluster_log_in_at_each_other(tmp_path, certificates):  # noqa: F811
+def test_cluster_nodes_authenticate_to_each_other(tmp_path, certificates):  # noqa: F811
     ports = {node: free_port() for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in ports.items())
     cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()

@@ -1,4 +1,4 @@
-"""A plain cluster becomes encrypted, and then gets logins and access rules, as Docs/security.md says, while clients are at work."""
+"""Follows Docs/security.md to add TLS, and then authentication and ACLs, to a plaintext cluster under client load."""
 import os
 import re
 import signal
@@ -16,7 +16,7 @@ NODES = (1, 2, 3)
 
 
 def steps():
-    """The settings of each step, as the page has them, and the commands that follow it."""
+    """Returns each documented step's settings and the commands that follow them."""
     found = []
     for kind, block in re.findall(r"^ *```(properties|sh) cluster\n(.*?)```", (ROOT / "Docs/security.md").read_text(), re.S | re.M):
         if kind == "sh":
@@ -28,7 +28,7 @@ def steps():
 
 
 class Cluster:
-    """Three nodes with addresses of their own, in place of the names on the page."""
+    """Three nodes with separate loopback addresses, which replace the documented host names."""
 
     def __init__(self, folder, certificates):  # noqa: F811
         self.folder, self.certificates = folder, certificates
@@ -39,8 +39,8 @@ class Cluster:
             sign(folder, certificates, f"node{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
         self.id = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
 
-    def located(self, text):
-        """Text of the page, with the addresses and files of this cluster."""
+    def substitute(self, text):
+        """Substitutes this cluster's addresses and file paths into text from the docs."""
         text = re.sub(r"kafka-(\d):(909\d)", lambda found: f"127.0.0.{found[1]}:{self.ports[found[2]]}", text)
         return text.replace("/etc/martlet/ca.pem", str(self.certificates / "ca.pem"))
 
@@ -49,7 +49,7 @@ class Cluster:
             if "kafka-2" not in value:
                 value = value.replace("kafka-1", f"kafka-{node}")
             value = value.replace("/etc/martlet/node.pem", str(self.folder / f"node{node}.pem"))
-            self.settings[node][key] = self.located(value)
+            self.settings[node][key] = self.substitute(value)
 
     def start(self, node):
         base = {
@@ -72,16 +72,16 @@ class Cluster:
         return ",".join(f"127.0.0.{node}:{self.ports[port]}" for node in NODES)
 
     def run(self, commands):
-        """Runs commands of the page, as a user with saved logins."""
+        """Runs documented commands as a user with saved CLI profiles."""
         kept = {key: value for key, value in os.environ.items() if not key.startswith(("MARTLET_", "XDG_"))}
         done = subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", f"martlet() {{ {BINARY} \"$@\"; }}\n{self.located(commands)}"], capture_output=True,
-            text=True, timeout=180, cwd=self.folder, env=kept | {"HOME": str(self.folder)})
+            ["bash", "-euo", "pipefail", "-c", f"martlet() {{ {BINARY} \"$@\"; }}\n{self.substitute(commands)}"],
+            capture_output=True, text=True, timeout=180, cwd=self.folder, env=kept | {"HOME": str(self.folder)})
         assert done.returncode == 0, done
         return done.stdout
 
-    def take(self, step):
-        """Changes every node, one after the other, and waits for each."""
+    def apply_step(self, step):
+        """Applies a step with a rolling restart, waiting for a healthy cluster after each node."""
         settings, commands = step
         for node in NODES:
             self.configure(node, settings)
@@ -92,17 +92,17 @@ class Cluster:
 
 
 class Load:
-    """A producer and a member of a group, which go on until they are told where to go next."""
+    """A producer and a group consumer that run continuously and can be switched to new connection settings."""
 
     def __init__(self, properties):
         self.sent, self.read, self.problems = [], [], []
         self.properties = properties
         self.stopped = threading.Event()
-        self.threads = [threading.Thread(target=self.guarded, args=(work,)) for work in (self.produce, self.consume)]
+        self.threads = [threading.Thread(target=self.run_until_stopped, args=(work,)) for work in (self.produce, self.consume)]
         for thread in self.threads:
             thread.start()
 
-    def guarded(self, work):
+    def run_until_stopped(self, work):
         try:
             while not self.stopped.is_set():
                 work(self.properties)
@@ -137,8 +137,8 @@ class Load:
                     self.read.append(int(message.value()))
         consumer.close()
 
-    def move(self, properties):
-        """The clients start again with other settings, and work there."""
+    def reconfigure(self, properties):
+        """Restarts the clients with new settings, and waits until they make progress."""
         sent, read = len(self.sent), len(self.read)
         self.properties = properties
         until(lambda: self.problems or len(self.sent) > sent + 10 and len(self.read) > read + 10)
@@ -160,7 +160,7 @@ def secured(tmp_path, certificates):  # noqa: F811
         process.wait()
 
 
-def test_a_plain_cluster_gets_tls_logins_and_rules_while_clients_are_at_work(secured):
+def test_plaintext_cluster_migrates_to_tls_sasl_and_acls_under_load(secured):
     first, *others = steps()
     plain = {"bootstrap.servers": secured.addresses("9092")}
     tls = {"bootstrap.servers": secured.addresses("9094"), "security.protocol": "SSL",
@@ -172,18 +172,18 @@ def test_a_plain_cluster_gets_tls_logins_and_rules_while_clients_are_at_work(sec
     secured.run("martlet cluster health --wait 1m; martlet topic create orders --partitions 3")
     load = Load(plain)
     try:
-        secured.take(others[0])
-        secured.take(others[1])
-        load.move(tls)
-        secured.take(others[2])
-        logins = tls | {"bootstrap.servers": secured.addresses("9096"), "security.protocol": "SASL_SSL",
+        secured.apply_step(others[0])
+        secured.apply_step(others[1])
+        load.reconfigure(tls)
+        secured.apply_step(others[2])
+        sasl = tls | {"bootstrap.servers": secured.addresses("9096"), "security.protocol": "SASL_SSL",
                         "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "shop",
                         "sasl.password": (secured.folder / "shop.password").read_text().strip()}
-        load.move(logins)
-        secured.take(others[3])
-        secured.take(others[4])
+        load.reconfigure(sasl)
+        secured.apply_step(others[3])
+        secured.apply_step(others[4])
 
-        # New certificates, and another password.
+        # Rotate the certificates and the client credentials.
         for node in NODES:
             new = sign(secured.folder, secured.certificates, f"new{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
             for name in ("clients", "brokers", "controllers"):
@@ -191,14 +191,14 @@ def test_a_plain_cluster_gets_tls_logins_and_rules_while_clients_are_at_work(sec
         second = secured.run("""
             martlet acl add --allow shop2 --producer --consumer --topic orders --group billing
             martlet user create shop2""").strip()
-        load.move(logins | {"sasl.username": "shop2", "sasl.password": second})
+        load.reconfigure(sasl | {"sasl.username": "shop2", "sasl.password": second})
         secured.run("martlet user delete shop; martlet cluster health --wait 1m")
     finally:
         load.finish()
     assert not load.problems, load.problems[:3]
     assert load.acknowledged == len(load.sent)
     assert not set(range(max(load.read) + 1)) - set(load.read)
-    # Nobody else gets in: without a rule, without a login, without a certificate.
+    # Clients without an ACL, SASL credentials or a certificate are rejected.
     shop = AdminClient(load.properties)
     with pytest.raises(KafkaException, match="TOPIC_AUTHORIZATION_FAILED"):
         shop.create_topics([NewTopic("other", 1, 3)])["other"].result(timeout=60)

@@ -1,4 +1,4 @@
-"""TLS on the listeners: for clients of every kind, with the files that people have, and between the nodes of a cluster."""
+"""TLS listeners: client connections, common keystore formats, and connections between the nodes of a cluster."""
 import json
 import os
 import pathlib
@@ -17,7 +17,7 @@ from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  
 from tour_fixtures import run
 
 
-def test_large_records_pass_unchanged_in_both_directions(make_secured):
+def test_large_records_round_trip_unchanged(make_secured):
     broker = make_secured()
     text = b"\n".join(os.urandom(50_000).hex().encode() for _ in range(300)) + b"\n"
     assert broker.martlet("produce", "large", input=text).returncode == 0
@@ -25,7 +25,7 @@ def test_large_records_pass_unchanged_in_both_directions(make_secured):
     assert done.stdout == text
 
 
-def test_a_client_without_certificate_is_refused_where_one_is_required(make_secured, certificates):
+def test_client_without_a_required_certificate_is_rejected(make_secured, certificates):
     broker = make_secured("ssl.client.auth=required", f"listener.name.ssl.ssl.truststore.location={certificates}/ca.pem")
     refused = broker.martlet("topic", "list", "--timeout", "3s")
     assert refused.returncode == 5 and b"TLS failed" in refused.stderr, refused
@@ -38,12 +38,12 @@ def test_a_client_without_certificate_is_refused_where_one_is_required(make_secu
     assert "a client could not begin an encrypted connection" in broker.log.read_text()
 
 
-def test_a_client_refuses_a_server_that_it_does_not_know(make_secured):
+def test_client_rejects_an_untrusted_server(make_secured):
     broker = make_secured()
     unknown = subprocess.run(
         [str(BINARY), "topic", "list", "-b", broker.secure, "-X", "security.protocol=SSL", "--timeout", "3s"], capture_output=True)
     assert unknown.returncode == 5 and b"the certificate of the peer is refused" in unknown.stderr, unknown
-    # Another name of the same machine, which is not in the certificate.
+    # Use another address of this machine, which the certificate does not list.
     broker.secure = broker.secure.replace("localhost", "127.0.0.2")
     broker.settings[0] = broker.settings[0].replace("SSL://127.0.0.1", "SSL://0.0.0.0")
     broker.settings.append(f"advertised.listeners=PLAINTEXT://{broker.address},SSL://{broker.secure}")
@@ -54,7 +54,7 @@ def test_a_client_refuses_a_server_that_it_does_not_know(make_secured):
     assert broker.martlet("topic", "list", properties=["ssl.endpoint.identification.algorithm="]).returncode == 0
 
 
-def test_a_file_of_client_properties_is_read(make_secured, tmp_path):
+def test_client_properties_file_is_read(make_secured, tmp_path):
     broker = make_secured()
     file = tmp_path / "client.properties"
     file.write_bytes(f"""\
@@ -71,13 +71,13 @@ key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\r
         assert done.returncode == 0, done
 
 
-def test_stores_are_taken_as_people_have_them(starts, certificates, tmp_path):
-    # Java's keytool writes PKCS#12, whatever the name of the file.
+def test_common_keystore_formats_are_accepted(starts, certificates, tmp_path):
+    # Java's keytool writes PKCS#12 regardless of the file name.
     misnamed = tmp_path / "keystore.jks"
     misnamed.write_bytes((certificates / "broker.p12").read_bytes())
     assert starts(f"ssl.keystore.location={misnamed}", f"ssl.keystore.password={PASSWORD}", "ssl.keystore.type=JKS") == "started"
     assert starts(f"ssl.keystore.location={certificates}/broker.pem", "ssl.keystore.type=PEM") == "started"
-    # In one line, as in a file of settings.
+    # PEM on a single line, as in a properties file.
     chain, key = ((certificates / f"broker.{kind}").read_text().replace("\n", " ") for kind in ("crt", "key"))
     assert starts(f"ssl.keystore.certificate.chain={chain}", f"ssl.keystore.key={key}", "ssl.keystore.type=PEM") == "started"
     openssl(tmp_path, "pkcs8", "-topk8", "-v2", "aes-256-cbc", "-in", certificates / "broker.key", "-passout", "pass:other",
@@ -88,7 +88,7 @@ def test_stores_are_taken_as_people_have_them(starts, certificates, tmp_path):
     assert "perhaps for a wrong password" in starts(f"ssl.keystore.location={locked}", "ssl.key.password=wrong")
 
 
-def test_a_store_that_cannot_be_used_is_explained(starts, certificates, tmp_path):
+def test_unusable_keystore_gives_a_helpful_error(starts, certificates, tmp_path):
     assert "set ssl.keystore.location" in starts()
     assert "there is no such file" in starts("ssl.keystore.location=/nowhere")
     assert "the password is wrong" in starts(f"ssl.keystore.location={certificates}/broker.p12", "ssl.keystore.password=wrong")
@@ -100,7 +100,7 @@ def test_a_store_that_cannot_be_used_is_explained(starts, certificates, tmp_path
     assert "names the listener OTHER" in starts("listener.name.other.ssl.client.auth=required")
 
 
-def test_the_nodes_of_a_cluster_speak_tls_with_each_other(tmp_path, certificates):
+def test_cluster_nodes_communicate_over_tls(tmp_path, certificates):
     ports = {node: free_port() for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in ports.items())
     cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
@@ -150,7 +150,7 @@ min.insync.replicas=2
             process.wait()
 
 
-def test_every_command_of_the_page_on_security_runs(tmp_path):
+def test_every_command_in_the_security_docs_runs(tmp_path):
     done = run("security", tmp_path, "localhost:30993", tmp_path, page="Docs/security.md",
                before="unset MARTLET_BROKERS; export XDG_CONFIG_HOME=$PWD/config\n"
                       "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
@@ -164,7 +164,7 @@ def test_every_command_for_a_secured_cluster_runs(tmp_path):
     assert "two pears" in done.stdout and "not allowed" in done.stdout
 
 
-def test_new_certificates_are_read_while_clients_are_served(make_secured, certificates, tmp_path):
+def test_certificates_are_reloaded_without_interrupting_clients(make_secured, certificates, tmp_path):
     broker = make_secured()
     own = tmp_path / "own.pem"
     own.write_bytes((certificates / "broker.pem").read_bytes())
@@ -172,13 +172,13 @@ def test_new_certificates_are_read_while_clients_are_served(make_secured, certif
     broker.settings.append(f"ssl.keystore.location={own}")
     broker.start()
 
-    def served():
+    def served_common_name():
         with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
             context = ssl.create_default_context(cafile=broker.trust)
             with context.wrap_socket(plain, server_hostname="localhost") as secure:
                 return dict(part[0] for part in secure.getpeercert()["subject"])["commonName"]
 
-    assert served() == "broker"
+    assert served_common_name() == "broker"
     producer = Producer({"bootstrap.servers": broker.secure, "security.protocol": "SSL", "ssl.ca.location": broker.trust})
     errors = []
     own.write_bytes((certificates / "client.pem").read_bytes())
@@ -187,18 +187,18 @@ def test_new_certificates_are_read_while_clients_are_served(make_secured, certif
     def is_replaced():
         producer.produce("t", b"x", on_delivery=lambda error, _: error and errors.append(error))
         producer.poll(0)
-        return served() == "client"
+        return served_common_name() == "client"
 
     until(is_replaced)
     own.write_text("nothing")
     broker.process.send_signal(signal.SIGHUP)
     until(lambda: "the former ones stay in use" in broker.log.read_text())
-    assert served() == "client"
+    assert served_common_name() == "client"
     assert producer.flush(60) == 0 and not errors
 
 
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
-def test_who_is_silent_or_sends_much_before_a_login_is_closed(make_secured, protocol):
+def test_idle_or_flooding_connections_are_closed_before_authentication(make_secured, protocol):
     broker = make_secured(
         f"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:{protocol}", "sasl.enabled.mechanisms=PLAIN",
         'listener.name.ssl.plain.sasl.jaas.config=PlainLoginModule required user_a="b";')
@@ -217,10 +217,10 @@ def test_who_is_silent_or_sends_much_before_a_login_is_closed(make_secured, prot
 
     began = time.monotonic()
     silent, half = connect(), connect()
-    # The first bytes of a handshake, which never goes on.
+    # Send the first bytes of a handshake, and never finish it.
     half.sendall(bytes.fromhex("160301020001"))
     logged_in = context.wrap_socket(connect(), server_hostname="localhost")
-    # What is no TLS at all ends the connection at once.
+    # Non-TLS data closes the connection immediately.
     with connect() as foreign:
         foreign.settimeout(5)
         try:
@@ -236,15 +236,15 @@ def test_who_is_silent_or_sends_much_before_a_login_is_closed(make_secured, prot
     waiting = [silent, half] + ([logged_in] if protocol == "SASL_SSL" else [])
     assert all(is_closed(connection) for connection in waiting) and time.monotonic() - began > 5
     if protocol == "SSL":
-        # Who needs no login may be silent.
+        # A connection that needs no SASL authentication may stay idle.
         logged_in.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))
         assert logged_in.recv(8)[4:] == bytes.fromhex("00000007")
     for connection in (silent, half, logged_in):
         connection.close()
 
 
-class KeyChanger:
-    """A client of TLS 1.3 that can ask for new keys, as Java does after each 128 GB."""
+class KeyUpdateClient:
+    """A TLS 1.3 client that can request a key update, as Java does after every 128 GB."""
 
     def __init__(self, address, trust, cipher):
         self.process = subprocess.Popen(
@@ -256,16 +256,16 @@ class KeyChanger:
     def read_until(stream, text):
         shown = b""
         while text not in shown:
-            piece = stream.read(1 << 20)
-            assert piece, shown[-2000:]
-            shown += piece
+            chunk = stream.read(1 << 20)
+            assert chunk, shown[-2000:]
+            shown += chunk
 
-    def ask(self, key, version, body, expected):
+    def request(self, key, version, body, expected):
         self.process.stdin.write(wire.data(struct.pack(">hhih", key, version, 7, 0) + body))
         self.read_until(self.process.stdout, expected)
 
-    def take_steps(self, steps, value):
-        """`value` is the last record of the topic "long"."""
+    def run_steps(self, steps, value):
+        """Runs the space-separated steps. `value` is the last record in the topic "long"."""
         partition = wire.array(wire.text("long") + wire.array(struct.pack(">iqi", 0, 0, 1 << 22)))
         try:
             for step in steps.split():
@@ -273,32 +273,32 @@ class KeyChanger:
                     self.process.stdin.write(b"K\n")
                     self.read_until(self.process.stderr, b"KEYUPDATE")
                 elif step == "versions":
-                    self.ask(18, 0, b"", bytes.fromhex("000000070000"))
+                    self.request(18, 0, b"", bytes.fromhex("000000070000"))
                 else:
-                    self.ask(1, 4, struct.pack(">iiiib", -1, 0, 1, 1 << 22, 0) + partition, value)
+                    self.request(1, 4, struct.pack(">iiiib", -1, 0, 1, 1 << 22, 0) + partition, value)
         finally:
             self.process.kill()
             self.process.wait()
 
 
 def kernel_sessions():
-    """How many connections the kernel has encrypted for; None if it cannot."""
+    """Returns the number of kernel TLS (kTLS) transmit sessions so far, or None if the kernel does not support kTLS."""
     counts = pathlib.Path("/proc/net/tls_stat")
     return int(dict(line.split() for line in counts.read_text().splitlines())["TlsTxSw"]) if counts.exists() else None
 
 
-def test_clients_get_long_responses_and_new_keys_whoever_encrypts(make_secured):
+def test_large_responses_and_key_updates_work_with_or_without_kernel_tls(make_secured):
     broker = make_secured()
     value, before = os.urandom(200_000).hex().encode(), kernel_sessions()
     assert broker.martlet("produce", "long", input=(b"x" * 400_000 + b"\n") * 4 + value + b"\n").returncode == 0
     ciphers = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"]
     for cipher in ciphers:
         for steps in ["versions fetch versions key versions fetch", "key versions fetch key versions fetch"]:
-            KeyChanger(broker.secure, broker.trust, cipher).take_steps(steps, value)
+            KeyUpdateClient(broker.secure, broker.trust, cipher).run_steps(steps, value)
     assert before is None or kernel_sessions() >= before + len(ciphers)
 
 
-def test_openssl_frees_nothing_at_the_exit_while_loops_use_it(make_secured, tmp_path):
+def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_secured, tmp_path):
     shim = tmp_path / "exit_handlers.so"
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", shim, SUPPORT / "exit_handlers.c"], check=True)
     environment = os.environ | {"LD_PRELOAD": str(shim)}
@@ -306,7 +306,7 @@ def test_openssl_frees_nothing_at_the_exit_while_loops_use_it(make_secured, tmp_
     secured = make_secured()
     done = secured.martlet("topic", "list", env=environment)
     assert done.returncode == 0 and b"libcrypto" not in done.stderr
-    # libcurl may be the first to load it.
+    # libcurl may be the first to load OpenSSL.
     issuer = (f"token.endpoint.url=http://127.0.0.1:{free_port()}", "client.id=a", "client.secret=b")
     login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER", *(f"sasl.oauthbearer.{each}" for each in issuer)]
     done = subprocess.run(

@@ -1,5 +1,6 @@
-"""Every client library administrates, produces and consumes by TLS, with and without a certificate of its own: on a lone node, and
-on three nodes that show certificates to each other."""
+"""Admin, produce and consume requests over TLS from every client library, with and without a client certificate. Runs against a
+single node, and against three nodes that use mutual TLS with each other.
+"""
 import asyncio
 import ssl
 import subprocess
@@ -20,7 +21,7 @@ VALUES = [b"%d" % number for number in range(300)]
 
 
 class Nodes:
-    """Nodes with a listener for each kind of client, and others for themselves."""
+    """Nodes with one-way and mutual TLS listeners for clients, and separate inter-broker and controller listeners."""
 
     def __init__(self, folder, certificates, count):  # noqa: F811
         ports = {name: [free_port() for _ in range(count)] for name in ("OPEN", "MUTUAL", "NODES", "CONTROLLER")}
@@ -69,21 +70,21 @@ def secured_nodes(request, tmp_path_factory, certificates):  # noqa: F811
 
 @pytest.fixture(params=["OPEN", "MUTUAL"])
 def librdkafka(request, secured_nodes, certificates):  # noqa: F811
-    """Settings of librdkafka."""
-    own = {"ssl.certificate.location": f"{certificates}/client.crt", "ssl.key.location": f"{certificates}/client.key"}
+    """Client settings for librdkafka."""
+    client_cert = {"ssl.certificate.location": f"{certificates}/client.crt", "ssl.key.location": f"{certificates}/client.key"}
     return {"bootstrap.servers": secured_nodes.addresses[request.param], "security.protocol": "SSL",
-            "ssl.ca.location": f"{certificates}/ca.pem"} | (own if request.param == "MUTUAL" else {})
+            "ssl.ca.location": f"{certificates}/ca.pem"} | (client_cert if request.param == "MUTUAL" else {})
 
 
 @pytest.fixture(params=["OPEN", "MUTUAL"])
 def python(request, secured_nodes, certificates):  # noqa: F811
-    """Settings of kafka-python, and those of aiokafka."""
+    """A pair of client settings: one for kafka-python and one for aiokafka."""
     common = {"bootstrap_servers": secured_nodes.addresses[request.param], "security_protocol": "SSL"}
-    own = {"ssl_certfile": f"{certificates}/client.crt", "ssl_keyfile": f"{certificates}/client.key"}
+    client_cert = {"ssl_certfile": f"{certificates}/client.crt", "ssl_keyfile": f"{certificates}/client.key"}
     context = ssl.create_default_context(cafile=certificates / "ca.pem")
     if request.param == "MUTUAL":
         context.load_cert_chain(certificates / "client.pem")
-    files = {"ssl_cafile": f"{certificates}/ca.pem"} | (own if request.param == "MUTUAL" else {})
+    files = {"ssl_cafile": f"{certificates}/ca.pem"} | (client_cert if request.param == "MUTUAL" else {})
     return common | files, common | {"ssl_context": context}
 
 

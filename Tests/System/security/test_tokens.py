@@ -1,4 +1,4 @@
-"""Logins with tokens of an issuer (OAUTHBEARER), and logins that end while the connection stays."""
+"""SASL/OAUTHBEARER authentication, and session expiry and reauthentication on open connections."""
 import subprocess
 import time
 
@@ -20,8 +20,8 @@ def issuer(tmp_path):
     issuer.close()
 
 
-class Guarded(GuardedBroker):
-    """Takes tokens of an issuer."""
+class OAuthBroker(GuardedBroker):
+    """A broker that accepts OAuth tokens from `issuer`."""
 
     def __init__(self, folder, issuer, *settings):
         super().__init__(
@@ -32,21 +32,21 @@ class Guarded(GuardedBroker):
             f"sasl.oauthbearer.jwks.endpoint.url={issuer.keys_address}",
             "sasl.oauthbearer.expected.audience=martlet,other", f"sasl.oauthbearer.expected.issuer={issuer.address}", *settings)
 
-    def list_by(self, properties):
-        """Lists the topics with these properties of a login."""
+    def list_topics(self, properties):
+        """Lists topics using the given authentication properties."""
         own = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER"} | properties
         return self.run("topic", "list", "-o", "json", properties=own, text=True)
 
-    def list_with(self, token):
-        return self.list_by({"sasl.oauthbearer.token": token})
+    def list_with_token(self, token):
+        return self.list_topics({"sasl.oauthbearer.token": token})
 
 
 @pytest.fixture
-def make_guarded(tmp_path, issuer):
+def make_oauth_broker(tmp_path, issuer):
     brokers = []
 
     def make(*settings, issuer=issuer):
-        broker = Guarded(tmp_path / f"data{len(brokers)}", issuer, *settings)
+        broker = OAuthBroker(tmp_path / f"data{len(brokers)}", issuer, *settings)
         brokers.append(broker)
         return broker.start()
 
@@ -56,21 +56,21 @@ def make_guarded(tmp_path, issuer):
             broker.kill()
 
 
-def test_every_client_logs_in_with_a_token(make_guarded, issuer):
-    guarded = make_guarded()
+def test_every_client_authenticates_with_an_oauth_token(make_oauth_broker, issuer):
+    broker = make_oauth_broker()
     login = Login("OAUTHBEARER", token=lambda: issuer.token("alice"))
-    # kcat has no way to a token that somebody has signed.
-    round_trips(guarded.guarded, login, confluent, kafka_python, aiokafka, martlet)
-    confluent(guarded.guarded, "oidc", login, {
+    # kcat has no way to supply a signed token.
+    round_trips(broker.guarded, login, confluent, kafka_python, aiokafka, martlet)
+    confluent(broker.guarded, "oidc", login, {
         "sasl.oauthbearer.method": "oidc", "sasl.oauthbearer.client.id": "robot",
         "sasl.oauthbearer.client.secret": "robot-secret", "sasl.oauthbearer.scope": "all",
         "sasl.oauthbearer.token.endpoint.url": issuer.token_address})
     assert issuer.token_address.removeprefix(issuer.address) in issuer.asked
-    assert guarded.metric("martlet_logins_total", 'listener="CLIENTS"', "OAUTHBEARER", "accepted") >= 10
+    assert broker.metric("martlet_logins_total", 'listener="CLIENTS"', "OAUTHBEARER", "accepted") >= 10
 
 
-def test_our_own_client_has_tokens_from_everywhere(make_guarded, issuer, tmp_path):
-    guarded = make_guarded()
+def test_cli_supports_every_token_source(make_oauth_broker, issuer, tmp_path):
+    broker = make_oauth_broker()
     file = tmp_path / "token"
     file.write_text(issuer.token("alice") + "\n")
     url, client = "sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.client"
@@ -81,39 +81,39 @@ def test_our_own_client_has_tokens_from_everywhere(make_guarded, issuer, tmp_pat
             own | {f"{client}.id": "robot", f"{client}.secret": "robot-secret"},
             own | {f"{client}.credentials.client.id": "robot", f"{client}.credentials.client.secret": "robot-secret"},
             own | {"sasl.jaas.config": f'{module} required clientId="robot" clientSecret="robot-secret" scope="a b";'}):
-        done = guarded.list_by(properties)
+        done = broker.list_topics(properties)
         assert done.returncode == 0, (properties, done)
     for secret, reason in (({f"{client}.secret": "wrong"}, "status 401"), ({}, "client.secret")):
-        done = guarded.list_by(own | {f"{client}.id": "robot"} | secret)
+        done = broker.list_topics(own | {f"{client}.id": "robot"} | secret)
         assert done.returncode != 0 and reason in done.stderr, done
 
 
-def test_an_issuer_may_decode_the_secret(make_guarded, issuer):
-    guarded = make_guarded()
+def test_client_credentials_can_be_url_encoded(make_oauth_broker, issuer):
+    broker = make_oauth_broker()
     issuer.clients["ro:bot"] = "a+b %41ß"
     issuer.decodes = True
     own = {
         "sasl.oauthbearer.token.endpoint.url": issuer.token_address, "sasl.oauthbearer.client.id": "ro:bot",
         "sasl.oauthbearer.client.secret": "a+b %41ß"}
-    assert guarded.list_by(own).returncode != 0
-    done = guarded.list_by(own | {"sasl.oauthbearer.header.urlencode": "true"})
+    assert broker.list_topics(own).returncode != 0
+    done = broker.list_topics(own | {"sasl.oauthbearer.header.urlencode": "true"})
     assert done.returncode == 0, done
 
 
-def test_a_token_that_has_just_ended_serves_as_long_as_it_is_accepted(make_guarded, issuer):
-    """Clocks may differ: the connection is not closed at its first request."""
-    guarded = make_guarded()
-    client = RawClient(guarded.guarded)
+def test_just_expired_token_is_usable_within_the_allowed_clock_skew(make_oauth_broker, issuer):
+    """The token is accepted to allow for clock skew, so the connection must not be closed on its first request."""
+    broker = make_oauth_broker()
+    client = RawClient(broker.guarded)
     assert client.choose("OAUTHBEARER") == 0
     token = issuer.token("alice", exp=int(time.time()) - 5)
-    code, _, life = client.show(f"n,,\1auth=Bearer {token}\1\1".encode())
-    assert code == 0 and 0 < life <= 25_000 and client.metadata()
+    code, _, lifetime_ms = client.show(f"n,,\1auth=Bearer {token}\1\1".encode())
+    assert code == 0 and 0 < lifetime_ms <= 25_000 and client.metadata()
 
 
-def test_what_must_fail_fails_as_it_says(make_guarded, issuer):
-    guarded = make_guarded()
+def test_invalid_tokens_are_rejected_and_the_reason_is_logged(make_oauth_broker, issuer):
+    broker = make_oauth_broker()
     issuer.add_key("secret", is_published=False)
-    assert guarded.list_with(issuer.token("alice")).returncode == 0
+    assert broker.list_with_token(issuer.token("alice")).returncode == 0
     for token, reason in [
             (issuer.token("alice", aud="others"), "the token is for others: others"),
             (issuer.token("alice", aud=None), "the token is for others"),
@@ -124,63 +124,63 @@ def test_what_must_fail_fails_as_it_says(make_guarded, issuer):
             (issuer.token("alice", algorithm="HS256"), "the token is signed by HS256"),
             (issuer.token(None), "names no user"), (issuer.token("x" * 4097), "the name of the user has 4097 bytes"),
             (issuer.token("alice")[:-8] + "AAAAAAAA", "the signature of the token is wrong")]:
-        # The log has at most one refused login in a second.
+        # The broker logs at most one authentication failure per second, so retry.
         def is_refused(token=token, reason=reason):
-            done = guarded.list_with(token)
+            done = broker.list_with_token(token)
             assert done.returncode != 0 and "the login failed: Authentication failed: invalid credentials" in done.stderr, done
-            return reason in guarded.log.read_text()
+            return reason in broker.log.read_text()
 
         until(is_refused, 30, reason)
-    log = guarded.log.read_text()
+    log = broker.log.read_text()
     assert "eyJ" not in log, "tokens stand in the log"
-    assert guarded.metric("martlet_logins_total", "OAUTHBEARER", "refused") >= 9
+    assert broker.metric("martlet_logins_total", "OAUTHBEARER", "refused") >= 9
 
 
-def test_an_issuer_may_change_its_keys_and_may_be_away(make_guarded, issuer):
-    guarded = make_guarded("sasl.oauthbearer.jwks.endpoint.refresh.ms=1000")
-    assert guarded.list_with(issuer.token("alice")).returncode == 0
-    # A token with a new key has the keys fetched at once.
+def test_issuer_key_rotation_and_outages_are_tolerated(make_oauth_broker, issuer):
+    broker = make_oauth_broker("sasl.oauthbearer.jwks.endpoint.refresh.ms=1000")
+    assert broker.list_with_token(issuer.token("alice")).returncode == 0
+    # A token signed with an unknown key triggers an immediate JWKS refresh.
     issuer.add_key("second")
-    assert guarded.list_with(issuer.token("alice", key="second")).returncode == 0
+    assert broker.list_with_token(issuer.token("alice", key="second")).returncode == 0
     issuer.is_down = True
-    until(lambda: "cannot fetch the keys" in guarded.log.read_text(), 30)
-    assert guarded.list_with(issuer.token("alice", key="second")).returncode == 0
-    # Keys that the issuer drops count no more.
+    until(lambda: "cannot fetch the keys" in broker.log.read_text(), 30)
+    assert broker.list_with_token(issuer.token("alice", key="second")).returncode == 0
+    # Keys that the issuer has removed are no longer accepted.
     del issuer.keys["first"]
     issuer.is_down = False
-    until(lambda: guarded.list_with(issuer.token("alice")).returncode != 0, 60)
+    until(lambda: broker.list_with_token(issuer.token("alice")).returncode != 0, 60)
 
 
-def test_issuers_have_certificates(make_guarded, certificates, tmp_path):  # noqa: F811
+def test_issuer_tls_certificate_is_verified(make_oauth_broker, certificates, tmp_path):  # noqa: F811
     issuer = Issuer(tmp_path, certificate=certificates / "broker.pem")
     try:
-        # The system does not trust the issuer.
-        guarded = make_guarded(issuer=issuer)
-        assert guarded.list_with(issuer.token("alice")).returncode != 0
-        assert "cannot fetch the keys" in guarded.log.read_text()
+        # The system truststore does not contain the issuer's CA.
+        broker = make_oauth_broker(issuer=issuer)
+        assert broker.list_with_token(issuer.token("alice")).returncode != 0
+        assert "cannot fetch the keys" in broker.log.read_text()
         entry = "listener.name.clients.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.location="
-        guarded = make_guarded(f'{entry}"{certificates}/ca.pem";', issuer=issuer)
+        broker = make_oauth_broker(f'{entry}"{certificates}/ca.pem";', issuer=issuer)
         own = {"sasl.oauthbearer.token.endpoint.url": issuer.token_address, "sasl.oauthbearer.client.id": "robot",
                "sasl.oauthbearer.client.secret": "robot-secret"}
-        assert guarded.list_by(own | {"https.ca.location": f"{certificates}/ca.pem"}).returncode == 0
-        done = guarded.list_by(own)
+        assert broker.list_topics(own | {"https.ca.location": f"{certificates}/ca.pem"}).returncode == 0
+        done = broker.list_topics(own)
         assert done.returncode != 0 and "certificate" in done.stderr, done
-        done = guarded.list_by(own | {"https.ca.location": f"{certificates}/broker.p12"})
+        done = broker.list_topics(own | {"https.ca.location": f"{certificates}/broker.p12"})
         assert done.returncode != 0 and "has no certificates in PEM" in done.stderr, done
     finally:
         issuer.close()
 
 
-def test_unsigned_tokens_are_for_tests_alone(make_guarded, issuer):
-    guarded = make_guarded("martlet.oauthbearer.accept.unsigned=true")
-    assert "anybody can log in as any user" in guarded.log.read_text()
+def test_unsigned_tokens_can_be_enabled_for_testing(make_oauth_broker, issuer):
+    broker = make_oauth_broker("martlet.oauthbearer.accept.unsigned=true")
+    assert "anybody can log in as any user" in broker.log.read_text()
     kcat = subprocess.run(
-        ["kcat", "-b", guarded.guarded, "-L", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.mechanism=OAUTHBEARER",
+        ["kcat", "-b", broker.guarded, "-L", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.mechanism=OAUTHBEARER",
          "-X", "enable.sasl.oauthbearer.unsecure.jwt=true", "-X", "sasl.oauthbearer.config=principal=alice"],
         capture_output=True, text=True, timeout=60)
     assert kcat.returncode == 0 and "1 brokers" in kcat.stdout, kcat
-    assert guarded.list_with(issuer.token("alice")).returncode == 0
-    assert guarded.list_with(issuer.token("alice", aud="others")).returncode != 0
+    assert broker.list_with_token(issuer.token("alice")).returncode == 0
+    assert broker.list_with_token(issuer.token("alice", aud="others")).returncode != 0
 
 
 @pytest.mark.parametrize("settings, reason", [
@@ -191,7 +191,7 @@ def test_unsigned_tokens_are_for_tests_alone(make_guarded, issuer):
       "sasl.oauthbearer.expected.audience=a"], "expected http://… or https://…"),
     (["listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=com.example.Own"], "must be one of"),
 ])
-def test_rules_that_would_let_others_in_stop_the_start(tmp_path, settings, reason):
+def test_insecure_oauth_settings_prevent_startup(tmp_path, settings, reason):
     words = [flag for setting in settings for flag in ("--set", setting)]
     done = subprocess.run(
         [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set",
@@ -200,39 +200,40 @@ def test_rules_that_would_let_others_in_stop_the_start(tmp_path, settings, reaso
     assert done.returncode == 1 and reason in done.stderr.replace(": is missing", " is missing"), done.stderr
 
 
-def test_a_login_ends_unless_the_client_logs_in_again(make_guarded, issuer):
-    guarded = make_guarded("listener.name.clients.plain.connections.max.reauth.ms=3000")
+def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, issuer):
+    broker = make_oauth_broker("listener.name.clients.plain.connections.max.reauth.ms=3000")
 
-    def over():
-        return guarded.metric("martlet_login_sessions_ended_total", "CLIENTS")
+    def expired_sessions():
+        return broker.metric("martlet_login_sessions_ended_total", "CLIENTS")
 
-    silent, other, changed, loyal = (RawClient(guarded.guarded) for _ in range(4))
-    for client in (silent, other, changed, loyal):
+    silent, other, changed, renewing = (RawClient(broker.guarded) for _ in range(4))
+    for client in (silent, other, changed, renewing):
         assert client.login("alice", "a") == (0, 3000)
         assert client.metadata()
-    # The first further login may come at once, since a token may end soon. A second one within a second is out of place.
-    assert loyal.login("alice", "a") == (0, 3000) and loyal.metadata()
-    assert loyal.login("alice", "a")[0] == 34 and loyal.metadata()
+    # The first reauthentication may come immediately, since a token may be about to expire. Another within one second fails with
+    # ILLEGAL_SASL_STATE.
+    assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
+    assert renewing.login("alice", "a")[0] == 34 and renewing.metadata()
     began = time.monotonic()
     until(lambda: time.monotonic() - began > 1)
-    assert loyal.login("alice", "a") == (0, 3000) and loyal.metadata()
-    # Nobody becomes another, or changes the mechanism.
+    assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
+    # Reauthentication cannot change the principal or the mechanism.
     assert other.login("bob", "b")[0] == 58 and not other.metadata()
     assert changed.login("alice", "a", "OAUTHBEARER")[0] == 58 and not changed.metadata()
-    until(lambda: over() >= 1, 30)
+    until(lambda: expired_sessions() >= 1, 30)
     assert not silent.metadata()
-    until(lambda: over() >= 2, 30)
-    assert loyal.login("alice", "a") == (0, 3000) and loyal.metadata()
-    assert "the client has not logged in again" in guarded.log.read_text()
-    # A login by a token ends with the token, and with what clocks may differ by.
-    client = RawClient(guarded.guarded)
+    until(lambda: expired_sessions() >= 2, 30)
+    assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
+    assert "the client has not logged in again" in broker.log.read_text()
+    # An OAuth session lasts until the token expires, plus the allowed clock skew.
+    client = RawClient(broker.guarded)
     assert client.choose("OAUTHBEARER") == 0
-    code, answer, life = client.show(f"n,,\1auth=Bearer {issuer.token('alice')}\1\1".encode())
-    assert (code, answer) == (0, b"") and 230_000 < life <= 330_000
+    code, answer, lifetime_ms = client.show(f"n,,\1auth=Bearer {issuer.token('alice')}\1\1".encode())
+    assert (code, answer) == (0, b"") and 230_000 < lifetime_ms <= 330_000
 
 
-def test_a_short_login_may_be_renewed_after_half_its_life(make_guarded):
-    client = RawClient(make_guarded("connections.max.reauth.ms=1000").guarded)
+def test_short_session_can_be_renewed_after_half_its_lifetime(make_oauth_broker):
+    client = RawClient(make_oauth_broker("connections.max.reauth.ms=1000").guarded)
     assert client.login("alice", "a") == (0, 1000)
     for _ in range(3):
         assert client.login("alice", "a") == (0, 1000)
@@ -240,18 +241,18 @@ def test_a_short_login_may_be_renewed_after_half_its_life(make_guarded):
         until(lambda began=began: time.monotonic() - began > 0.55)
 
 
-def test_clients_that_stay_log_in_again(make_guarded, issuer):
-    """For three lives of a login, nobody loses a connection in the middle of its work."""
-    # librdkafka logs in again when a tenth of the life is left.
-    guarded = make_guarded("connections.max.reauth.ms=6000")
+def test_long_lived_clients_reauthenticate(make_oauth_broker, issuer):
+    """No active client loses its connection during three session lifetimes."""
+    # librdkafka reauthenticates when 10% of the session lifetime remains.
+    broker = make_oauth_broker("connections.max.reauth.ms=6000")
     settings = {
-        "bootstrap.servers": guarded.guarded, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
+        "bootstrap.servers": broker.guarded, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
         "sasl.username": "alice", "sasl.password": "a"}
     errors = []
     producer = Producer(settings | {"error_cb": errors.append})
-    assert guarded.run("topic", "create", "own", properties={key: settings[key] for key in list(settings)[1:]}).returncode == 0
+    assert broker.run("topic", "create", "own", properties={key: settings[key] for key in list(settings)[1:]}).returncode == 0
     consumer = subprocess.Popen(
-        [str(BINARY), "consume", "own", "-b", guarded.guarded, "--offset", "start", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+        [str(BINARY), "consume", "own", "-b", broker.guarded, "--offset", "start", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
          "sasl.mechanism=PLAIN", "-X", "sasl.username=alice", "-X", "sasl.password=a"],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     began = time.monotonic()
@@ -263,9 +264,9 @@ def test_clients_that_stay_log_in_again(make_guarded, issuer):
             assert producer.flush(30) == 0
             assert int(consumer.stdout.readline()) == count
             count += 1
-        accepted = guarded.metric("martlet_logins_total", "PLAIN", "accepted")
+        accepted = broker.metric("martlet_logins_total", "PLAIN", "accepted")
     finally:
         consumer.kill()
         assert "closed" not in consumer.communicate()[1]
-    assert accepted >= 6 and guarded.metric("martlet_login_sessions_ended_total") == 0
-    assert not errors and "has not logged in again" not in guarded.log.read_text()
+    assert accepted >= 6 and broker.metric("martlet_login_sessions_ended_total") == 0
+    assert not errors and "has not logged in again" not in broker.log.read_text()

@@ -16,7 +16,7 @@ def confluent_settings(address, user):
 
 
 def run(address, user, *words, code=0):
-    """Runs a command as `user`, and returns what it prints; errors, too, if it is to fail."""
+    """Runs a martlet command as `user` and returns its stdout, followed by its stderr if the command is expected to fail."""
     settings = {key: value for key, value in confluent_settings(address, user).items() if key != "bootstrap.servers"}
     flags = [flag for key, value in settings.items() for flag in ("-X", f"{key}={value}")]
     done = subprocess.run(
@@ -26,7 +26,7 @@ def run(address, user, *words, code=0):
 
 
 class Guarded(Broker):
-    """A broker whose clients log in and have only the rights that rules give them. `admin` may do everything."""
+    """A broker that requires SASL authentication and enforces ACLs. `admin` is a super user."""
 
     def __init__(self, folder, *settings):
         super().__init__(folder, [

@@ -1,4 +1,4 @@
-"""Asks the admin listener of a broker, whose port the system has chosen."""
+"""HTTP helpers for a broker's admin listener, which is bound to an ephemeral port."""
 import http.client
 import re
 
@@ -8,13 +8,13 @@ SETTING = "martlet.admin.listener=http://127.0.0.1:0"
 
 
 def admin_port(broker) -> int:
-    """The port, from the broker's log."""
+    """Returns the admin listener's port, read from the broker log."""
     pattern = re.compile(r"serves metrics and health address=http://127\.0\.0\.1:(\d+)")
     return int(until(lambda: pattern.search(broker.log.read_text()), 30, "no admin listener")[1])
 
 
 def ask(port, path, headers=None, method="GET"):
-    """The status, the headers and the body of the response."""
+    """Sends an HTTP request and returns the response's status, headers and body."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
     try:
         connection.request(method, path, headers=headers or {})

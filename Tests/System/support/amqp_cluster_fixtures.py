@@ -10,7 +10,7 @@ from pika.exceptions import AMQPError
 
 
 def address(node):
-    # Without heartbeats: a test attends to one connection at a time.
+    # Heartbeats are disabled because a test services only one connection at a time.
     return pika.ConnectionParameters("127.0.0.1", node.amqp_port, heartbeat=0, socket_timeout=60, stack_timeout=90)
 
 
@@ -25,14 +25,14 @@ class AmqpCluster(Cluster):
                               "share.coordinator.state.topic.num.partitions": 3}
 
     def channel(self, node):
-        """A channel with confirms, on a connection of its own."""
+        """Opens a new connection and returns a channel with publisher confirms enabled."""
         self.connections.append(pika.BlockingConnection(address(node)))
         channel = self.connections[-1].channel()
         channel.confirm_delivery()
         return channel
 
     def declare(self, queue, **arguments):
-        """Makes a durable queue; answers its leader, then the other nodes."""
+        """Declares a durable queue and returns all nodes, with the queue's leader first."""
         arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
         self.channel(self.nodes[0]).queue_declare(queue, durable=True, arguments=arguments)
         self.settle()

@@ -35,7 +35,7 @@ def channel(amqp):
 
 
 def declare(channel, name="", temporary=False, **arguments):
-    """A temporary queue is in memory, any other one a log."""
+    """Declares a queue and returns its name. A temporary queue is kept in memory; any other queue is backed by a log."""
     arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
     return channel.queue_declare(name, auto_delete=temporary, arguments=arguments).method.queue
 
@@ -54,7 +54,7 @@ def publish(channel, queue, *bodies, **properties):
 
 
 def pump(connection, condition):
-    """Handles what the broker sends until `condition` holds."""
+    """Processes frames from the broker until `condition` is true."""
     return until(lambda: connection.process_data_events(0.01) or condition(), 60)
 
 
@@ -70,7 +70,7 @@ def method(channel, class_id, method_id, fields=b""):
 
 
 def opened(broker, heartbeat=0):
-    """A socket with an open connection and channel 1."""
+    """Returns a raw socket on which an AMQP connection and channel 1 have been opened."""
     link = socket.create_connection(("127.0.0.1", broker.amqp_port), timeout=60)
     link.sendall(HEADER + method(0, 10, 11, b"\0\0\0\0\x05PLAIN\0\0\0\x0c\0guest\0guest\0")
                  + method(0, 10, 31, struct.pack(">HIH", 10, 131072, heartbeat))

@@ -1,4 +1,4 @@
-"""Drives Debian's Chromium without a window, by its DevTools protocol, as a person at a keyboard does."""
+"""Drives Debian's Chromium in headless mode through the DevTools protocol, using keyboard input as a user would."""
 import base64
 import json
 import pathlib
@@ -9,13 +9,13 @@ import tempfile
 import websocket
 from harness import until
 
-# The code of the error for a script whose page has gone.
+# The DevTools error code for a script whose page no longer exists.
 NO_PAGE = -32000
 KEYS = {"Enter": ("\r", 13), "Tab": ("", 9), " ": (" ", 32)}
 
 
 class Browser:
-    """One page of a browser process."""
+    """A browser process with a single tab."""
 
     def __init__(self, *options):
         self.folder = tempfile.mkdtemp(prefix="browser")
@@ -62,18 +62,18 @@ class Browser:
                 return answer
             self.events.append(answer)
 
-    # What a person does
+    # User actions
 
     def open(self, address):
         self.call("Page.navigate", url=address)
         self.settle()
 
     def settle(self):
-        """Waits until the page is there, and no navigation is under way."""
+        """Waits until the page has loaded and no navigation is in progress."""
         until(lambda: self.run("document.readyState") == "complete" and self.run("location.href") != "about:blank", 60)
 
     def run(self, script):
-        """If the page is left at that moment, the next one runs the script."""
+        """Evaluates a script and returns its value. If the browser is navigating away, the script runs on the next page."""
         def evaluate():
             answer = self.ask("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
             assert "result" in answer or answer["error"]["code"] == NO_PAGE, answer
@@ -92,38 +92,38 @@ class Browser:
         self.call("Input.insertText", text=text)
 
     def press_and_wait(self, key="Enter"):
-        """Presses a key that leads to another page."""
+        """Presses a key that triggers a navigation, and waits for the new page to load."""
         self.run("window.isOld = true")
         self.press(key)
         until(lambda: self.run("!window.isOld && document.readyState === 'complete'"), 60, "no other page came")
 
     def focused(self):
-        """What has the focus, in words."""
+        """Returns the label or text of the focused element."""
         return self.run("(e => e.ariaLabel || e.labels?.[0]?.innerText || e.innerText || e.value || e.tagName)"
                         "(document.activeElement)").strip()
 
     def tab_to(self, words, limit=150):
-        """Goes on by the tabulator until something with these words has the focus."""
+        """Presses Tab until the label or text of the focused element contains `words`."""
         for _ in range(limit):
             self.press("Tab")
             if words in self.focused():
                 return
         raise AssertionError(f"the tabulator does not lead to {words!r}")
 
-    # What a person sees
+    # Page inspection
 
     def text(self):
         return self.run("document.body?.innerText ?? ''")
 
     def complaints(self):
-        """Errors of scripts, and what the content policy has refused."""
+        """Returns script errors and Content Security Policy violations."""
         self.run("1")
         entries = [event["params"]["entry"] for event in self.events if event.get("method") == "Log.entryAdded"]
         thrown = [event["params"] for event in self.events if event.get("method") == "Runtime.exceptionThrown"]
         return [entry["text"] for entry in entries if entry["level"] == "error"] + thrown
 
     def look(self, width, is_dark=False, height=900):
-        """Shows the page in a window of this size."""
+        """Sets the viewport size and the color scheme."""
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600)
         scheme = "dark" if is_dark else "light"
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])

@@ -20,7 +20,7 @@ QUICK = ["martlet.remote.roll.ms=1500", "martlet.remote.piece.bytes=8000", "log.
 
 @pytest.fixture(autouse=True)
 def key(monkeypatch, tmp_path):
-    """Brokers find the key of the tests, and none of whoever runs them."""
+    """Gives brokers the test S3 credentials, and hides the credentials of the user who runs the tests."""
     for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     for name, value in {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "HOME": str(tmp_path)}.items():
@@ -68,7 +68,7 @@ def send(node, topic, numbers, first_time=None, **settings):
 
 
 def reader(node, topic, *options):
-    """An offset that is out of range ends it with an error."""
+    """Starts a kcat consumer, which exits with an error if its offset is out of range."""
     words = ["kcat", "-C", "-b", node.address, "-t", topic, "-p", "0", "-e", "-q", "-X", "auto.offset.reset=error", *options]
     return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
@@ -85,7 +85,11 @@ def read(node, topic, *options):
 
 
 def offset(node, topic, what):
-    """-1 end, -2 start, -3 greatest time, -4 local start, -5 last uploaded, -6 first pending, or a time. None after an error."""
+    """Returns the offset from a ListOffsets request, or None on error.
+
+    `what` is a timestamp, or -1 (latest), -2 (earliest), -3 (max timestamp), -4 (earliest local), -5 (latest tiered) or -6
+    (earliest pending upload).
+    """
     code, found = raw_offset(node, topic, what)
     return None if code else found
 
@@ -103,7 +107,7 @@ def raw_offset(node, topic, what):
 
 
 def leave_disk(node, topic):
-    """Waits until the bucket alone has the records."""
+    """Waits until the local segments are deleted, so that the records exist only in the bucket."""
     until(lambda: (end := offset(node, topic, -1)) and offset(node, topic, -4) == end, what="the records stay on the disk")
 
 
@@ -114,7 +118,7 @@ def metric(node, name, path="/metrics"):
 
 def restart(node, how="stop"):
     getattr(node, how)()
-    # The admin listener gets another port.
+    # Clear the log, because the admin listener will report a new port there.
     node.log.write_text("")
     node.start()
 

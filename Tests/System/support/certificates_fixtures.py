@@ -3,7 +3,7 @@ from tls_fixtures import openssl
 
 
 def sign(folder, certificates, name, subject, names="DNS:localhost,IP:127.0.0.1", days=30):  # noqa: F811
-    """A certificate of the authority with its key, as one file."""
+    """Issues a certificate from the test CA, and returns a PEM file with the certificate and its private key."""
     openssl(folder, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-utf8", "-subj", subject,
             "-addext", f"subjectAltName={names}", "-keyout", f"{name}.key", "-out", f"{name}.csr")
     openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", certificates / "ca.pem", "-CAkey", certificates / "ca.key",

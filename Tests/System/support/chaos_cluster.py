@@ -1,4 +1,4 @@
-"""Three brokers whose ways to each other go through proxies, so that one can be cut off from the others and not from clients."""
+"""Three brokers that connect to each other through proxies, so that one can be partitioned from its peers but not from clients."""
 import socket
 import subprocess
 import threading
@@ -9,7 +9,7 @@ from quorum_fixtures import Node
 
 
 class Link:
-    """A port that leads to another while it is not cut."""
+    """A TCP proxy that forwards to a target port unless the link is cut."""
 
     def __init__(self, target):
         self.target = target
@@ -21,7 +21,7 @@ class Link:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def cut(self):
-        """What is on its way is lost, and nothing new gets through."""
+        """Drops in-flight data and rejects new connections."""
         with self.lock:
             self.is_cut = True
             gone, self.open = self.open, set()
@@ -50,15 +50,15 @@ class Link:
                     continue
                 self.open |= {near, far}
             for one, other in ((near, far), (far, near)):
-                threading.Thread(target=self._pass, args=(one, other), daemon=True).start()
+                threading.Thread(target=self._forward, args=(one, other), daemon=True).start()
 
-    def _pass(self, one, other):
+    def _forward(self, one, other):
         while True:
             try:
-                piece = one.recv(1 << 16)
-                if not piece:
+                chunk = one.recv(1 << 16)
+                if not chunk:
                     break
-                other.sendall(piece)
+                other.sendall(chunk)
             except OSError:
                 break
         with self.lock:
@@ -76,25 +76,26 @@ def close(end):
 
 
 class Cluster:
-    """Brokers speak with each other over a listener of their own, which is advertised at a proxy; controllers, too.
+    """A cluster whose dedicated inter-broker and controller listeners advertise the addresses of proxies.
 
-    A proxy listens though its node is dead: without `has_links` there is none."""
+    A proxy keeps accepting connections when its node is down. Pass `has_links=False` to run without proxies.
+    """
 
     def __init__(self, folder, has_links=True):
         cluster = subprocess.run(
             [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
         ports = [{name: free_port() for name in ("client", "broker", "controller")} for _ in range(3)]
         self.links = [{name: Link(port[name]) for name in ("broker", "controller")} for port in ports] if has_links else []
-        doors = [{name: link.port for name, link in links.items()} for links in self.links] or ports
-        voters = ",".join(f"{n}@127.0.0.1:{door['controller']}" for n, door in enumerate(doors, 1))
+        advertised_ports = [{name: link.port for name, link in links.items()} for links in self.links] or ports
+        voters = ",".join(f"{n}@127.0.0.1:{advertised['controller']}" for n, advertised in enumerate(advertised_ports, 1))
         self.nodes = []
-        for number, (port, door) in enumerate(zip(ports, doors), 1):
+        for number, (port, advertised) in enumerate(zip(ports, advertised_ports), 1):
             node = Node(number, folder, cluster, port["client"], port["controller"], controller_quorum_voters=voters)
             node.settings |= {
                 "listeners": f"PLAINTEXT://127.0.0.1:{port['client']},INTERNAL://127.0.0.1:{port['broker']},"
                              f"CONTROLLER://127.0.0.1:{port['controller']}",
-                "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port['client']},INTERNAL://127.0.0.1:{door['broker']},"
-                                        f"CONTROLLER://127.0.0.1:{door['controller']}",
+                "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port['client']},INTERNAL://127.0.0.1:{advertised['broker']},"
+                                        f"CONTROLLER://127.0.0.1:{advertised['controller']}",
                 "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
                 "inter.broker.listener.name": "INTERNAL"}
             self.nodes.append(node)
@@ -120,7 +121,7 @@ class Cluster:
             link.mend()
 
     def settle(self, seconds=90):
-        """Waits until nothing is wrong with the cluster."""
+        """Waits until the cluster is healthy."""
         done = subprocess.run(
             [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
             timeout=seconds + 60)

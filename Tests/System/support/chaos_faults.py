@@ -1,11 +1,11 @@
-"""What befalls a cluster: faults with a beginning and an end, and pairs of them. What, where and how long follows from a seed."""
+"""Temporary faults to inject into a cluster, singly or in pairs. A seed determines each fault's type, target and duration."""
 import time
 
 ALL = (1, 2, 3)
 
 
 class Fault:
-    """Words for the log, what begins it, and what ends it."""
+    """A fault's description for the log, and the callbacks that inject and clear it."""
 
     def __init__(self, words, begin, end):
         self.words, self.begin, self.end = words, begin, end
@@ -26,8 +26,8 @@ def restart(cluster, nodes, chance):
     return Fault(f"orderly stop of node {nodes[0]}", node.stop, node.start)
 
 
-def cuts(cluster, pairs, words):
-    """Each pair is a direction."""
+def cut_links(cluster, pairs, words):
+    """Returns a fault that drops traffic in one direction for each (source, destination) pair."""
     def each(do):
         for one, other in pairs:
             do(one, other)
@@ -35,32 +35,32 @@ def cuts(cluster, pairs, words):
 
 
 def cut_one_way(cluster, nodes, chance):
-    return cuts(cluster, [nodes[:2]], f"cut from node {nodes[0]} to node {nodes[1]}")
+    return cut_links(cluster, [nodes[:2]], f"cut from node {nodes[0]} to node {nodes[1]}")
 
 
 def cut_both_ways(cluster, nodes, chance):
-    # The third node sees both: it is the bridge between two that do not see each other.
+    # A partial partition: the third node still reaches both nodes, which cannot reach each other.
     one, other, bridge = nodes
-    return cuts(cluster, [(one, other), (other, one)], f"cut between nodes {one} and {other}, node {bridge} is the bridge")
+    return cut_links(cluster, [(one, other), (other, one)], f"cut between nodes {one} and {other}, node {bridge} is the bridge")
 
 
 def cut_from_others(cluster, nodes, chance):
-    # Clients still reach the node that the majority has lost: it must acknowledge nothing of its own.
+    # Clients still reach the node that is partitioned from the majority, so it must not acknowledge writes on its own.
     one, others = nodes[0], nodes[1:]
     ways = [(one, other) for other in others] + [(other, one) for other in others]
-    return cuts(cluster, ways, f"node {one} cut off from the majority, not from clients")
+    return cut_links(cluster, ways, f"node {one} cut off from the majority, not from clients")
 
 
-def deafen(cluster, nodes, chance):
-    return cuts(cluster, [(other, nodes[0]) for other in nodes[1:]], f"node {nodes[0]} hears no other node")
+def drop_from_peers(cluster, nodes, chance):
+    return cut_links(cluster, [(other, nodes[0]) for other in nodes[1:]], f"node {nodes[0]} hears no other node")
 
 
-def silence(cluster, nodes, chance):
-    return cuts(cluster, [(nodes[0], other) for other in nodes[1:]], f"node {nodes[0]} is heard by no other node")
+def drop_to_peers(cluster, nodes, chance):
+    return cut_links(cluster, [(nodes[0], other) for other in nodes[1:]], f"node {nodes[0]} is heard by no other node")
 
 
-def cut_answers(cluster, nodes, chance):
-    return cuts(cluster, [(nodes[0], 0)], f"cut from node {nodes[0]} to the clients")
+def drop_to_clients(cluster, nodes, chance):
+    return cut_links(cluster, [(nodes[0], 0)], f"cut from node {nodes[0]} to the clients")
 
 
 def unplug(cluster, nodes, chance):
@@ -81,8 +81,9 @@ def fill_disk(cluster, nodes, chance):
 
 
 SINGLE = [
-    kill, pause, restart, cut_one_way, cut_both_ways, cut_from_others, deafen, silence, cut_answers, unplug, slow, fill_disk]
-# The first befalls the first node of a turn and the second the second one, while the first lasts.
+    kill, pause, restart, cut_one_way, cut_both_ways, cut_from_others, drop_from_peers, drop_to_peers, drop_to_clients, unplug,
+    slow, fill_disk]
+# The first fault hits the first node of a round. While it is active, the second fault hits the second node.
 PAIRS = [(kill, kill), (kill, pause), (pause, kill), (pause, pause), (kill, cut_from_others), (cut_one_way, restart),
          (slow, kill), (fill_disk, kill), (fill_disk, restart)]
 
@@ -97,8 +98,8 @@ def end(fault, note):
     note(f"ends:   {fault.words}")
 
 
-def roll(cluster, note, nodes):
-    """An orderly restart of all nodes, one after the other."""
+def rolling_restart(cluster, note, nodes):
+    """Performs a graceful rolling restart of all nodes."""
     for number in nodes:
         stop = restart(cluster, [number], None)
         begin(stop, note)
@@ -107,28 +108,28 @@ def roll(cluster, note, nodes):
 
 
 class Chaos:
-    """Deals every fault and every pair once, in an order of its own, before any comes again."""
+    """Runs every fault and every pair once, in random order, before repeating any."""
 
     def __init__(self, cluster, chance, note):
         self.cluster, self.chance, self.note = cluster, chance, note
-        self.deck = []
+        self.remaining = []
 
     def turn(self):
-        """One fault or pair of faults from its beginning to its end."""
-        if not self.deck:
-            self.deck = [(fault,) for fault in SINGLE] + PAIRS + [roll]
-            self.chance.shuffle(self.deck)
-        card = self.deck.pop()
+        """Injects one fault or pair of faults, waits, and clears it."""
+        if not self.remaining:
+            self.remaining = [(fault,) for fault in SINGLE] + PAIRS + [rolling_restart]
+            self.chance.shuffle(self.remaining)
+        scenario = self.remaining.pop()
         nodes = self.chance.sample(ALL, 3)
         lengths = [self.chance.uniform(0.2, 5.0), self.chance.uniform(0.2, 2.0)]
-        if card is roll:
-            roll(self.cluster, self.note, nodes)
+        if scenario is rolling_restart:
+            rolling_restart(self.cluster, self.note, nodes)
             return
-        faults = [make(self.cluster, place, self.chance) for make, place in zip(card, (nodes, nodes[1:] + nodes[:1]))]
+        faults = [make(self.cluster, place, self.chance) for make, place in zip(scenario, (nodes, nodes[1:] + nodes[:1]))]
         for fault, length in zip(faults, lengths):
             begin(fault, self.note)
             time.sleep(length)
-        # What came first may end last: a node starts while another is still away, or on a disk that is still full.
+        # The first fault may be cleared last, so a node can start while another is still down or while its disk is still full.
         if self.chance.random() < 0.5:
             faults.reverse()
         gap = self.chance.uniform(0, 2)

@@ -1,4 +1,4 @@
-"""Four client libraries behind one face: produce records, read them back."""
+"""A common interface to four Kafka clients, for producing records and reading them back."""
 import asyncio
 import subprocess
 
@@ -6,7 +6,7 @@ CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
 
 def record(index: int):
-    """Key, value and headers of the record number `index`; values differ in length and content."""
+    """Returns the key, value and headers of record number `index`. Values vary in length and content."""
     key = f"key-{index}".encode()
     value = (f"value {index} ".encode() * (1 + index % 7)) + bytes([index % 251])
     headers = [("n", str(index).encode()), ("empty", b""), ("n", b"again")]
@@ -138,7 +138,7 @@ class AioKafkaClient:
 
 
 class KcatClient:
-    """kcat sends lines, so keys and values are text here, and all records of a run have the same header."""
+    """kcat is line-based, so keys and values are text, and all records of one invocation have the same header."""
     name = "kcat"
 
     def __init__(self, address):

@@ -1,10 +1,10 @@
-"""Brings up a compose file on the unpacked image that stands in for apache/kafka, each service at a host of its own.
+"""Runs a Compose file on the unpacked drop-in replacement for the apache/kafka image, with a separate host for each service.
 
     compose_nodes.py ROOT FILE FOLDER
 
-Reads what such files have: variables, commands, health checks, what depends on what, names and mounted folders. `x-test` names the
-topics that must be there when the services that make them have ended, and takes a record. Services of the image `martlet` need that
-image as ROOT, which has no shell.
+Supports environment variables, commands, health checks, dependencies, host names and volumes. `x-test` lists the topics that must
+exist after the services that create them have exited; a record is then produced to the first topic. Services that use the `martlet`
+image, which has no shell, need that image as ROOT.
 """
 import pathlib
 import shlex
@@ -18,50 +18,50 @@ from network import Network, enter
 FILES = pathlib.Path(__file__).resolve().parent / "compose"
 BASE = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/home/appuser"}
 START = ["/etc/kafka/docker/run"]
-# The entry point and the command of the image `martlet`.
+# The ENTRYPOINT and CMD of the `martlet` image.
 PROGRAM, BROKER = ["/usr/bin/martlet"], ["broker", "/etc/martlet/server.properties"]
 
 
-def words(value):
-    """A command as a text or as a list."""
+def split_command(value):
+    """Returns the arguments of a command given as either a string or a list."""
     return shlex.split(value) if isinstance(value, str) else list(value or [])
 
 
 class Service:
-    def __init__(self, name, about, host, root, folder):
-        self.name, self.about, self.host, self.root = name, about, host, root
-        self.names = {name, about.get("hostname", name), about.get("container_name", name)}
+    def __init__(self, name, spec, host, root, folder):
+        self.name, self.spec, self.host, self.root = name, spec, host, root
+        self.names = {name, spec.get("hostname", name), spec.get("container_name", name)}
         self.folder = folder / name
         for mounted in ("tmp", "data"):
             (self.folder / mounted).mkdir(parents=True)
             (self.folder / mounted).chmod(0o1777)
-        given = about.get("environment") or {}
+        given = spec.get("environment") or {}
         pairs = given.items() if isinstance(given, dict) else (entry.split("=", 1) for entry in given)
-        self.variables = BASE | {name: self.plain(value) for name, value in pairs}
-        self.is_small = about["image"] == "martlet"
+        self.variables = BASE | {name: self.unescape(value) for name, value in pairs}
+        self.is_small = spec["image"] == "martlet"
         self.mounts = {"/tmp": self.folder / "tmp"} | ({} if self.is_small else {"/var/lib/kafka/data": self.folder / "data"})
-        for volume in about.get("volumes", []):
+        for volume in spec.get("volumes", []):
             source, target = volume.split(":")[:2]
-            # A volume with a name begins empty.
+            # A named volume starts empty.
             self.mounts[target] = FILES / source if "/" in source else self.folder / "data"
-        depends = about.get("depends_on", [])
+        depends = spec.get("depends_on", [])
         self.depends = {each: (depends[each] if isinstance(depends, dict) else {}).get("condition") for each in depends}
         self.process = None
         self.output = self.folder / "output"
 
     @staticmethod
-    def plain(value):
+    def unescape(value):
         return str(value).replace("$$", "$")
 
     def command(self, *command):
         mounts = " && ".join(f"mount --bind {shlex.quote(str(source))} \"$0\"{target}" for target, source in self.mounts.items())
         script = (f'{mounts} && mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && place=$1 && shift &&'
                   ' exec unshare --root="$0" --wd="$place" --setuid=1000 --setgid=1000 "$@"')
-        place = self.about.get("working_dir", "/")
-        return Network.at(self.host, "unshare", "--mount", "sh", "-c", script, str(self.root), place, *map(self.plain, command))
+        place = self.spec.get("working_dir", "/")
+        return Network.at(self.host, "unshare", "--mount", "sh", "-c", script, str(self.root), place, *map(self.unescape, command))
 
     def start(self):
-        own = words(self.about.get("entrypoint")) + words(self.about.get("command"))
+        own = split_command(self.spec.get("entrypoint")) + split_command(self.spec.get("command"))
         if self.is_small:
             own = PROGRAM + (own or BROKER)
         self.process = subprocess.Popen(
@@ -73,7 +73,7 @@ class Service:
 
     def is_healthy(self):
         assert self.process.poll() is None, f"{self.name} has ended: {self.output.read_text()}"
-        test = self.about.get("healthcheck", {}).get("test") or ["CMD", *PROGRAM, "cluster", "health", "--node"]
+        test = self.spec.get("healthcheck", {}).get("test") or ["CMD", *PROGRAM, "cluster", "health", "--node"]
         if isinstance(test, str):
             test = ["CMD-SHELL", test]
         return self.run(*(test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", test[1]])).returncode == 0
@@ -84,7 +84,7 @@ def main():
     content = yaml.safe_load(file.read_text())
     network = Network(len(content["services"]))
     services = {
-        name: Service(name, about, host, root, folder) for host, (name, about) in enumerate(content["services"].items(), 1)}
+        name: Service(name, spec, host, root, folder) for host, (name, spec) in enumerate(content["services"].items(), 1)}
     hosts = [f"{network.address(each.host)} {' '.join(sorted(each.names))}\n" for each in services.values()]
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(hosts))
     for service in services.values():
@@ -93,13 +93,13 @@ def main():
                 until(services[name].is_healthy, what=f"{name} is not healthy")
         service.start()
     brokers, topics = content["x-test"]["brokers"], content["x-test"]["topics"]
-    # The services that only make topics come last.
+    # Services that only create topics are listed last.
     init = list(services.values())[-1]
     assert init.process.wait(timeout=120) == 0, init.output.read_text()
 
     def listed():
         return [line.split()[0] for line in init.run("martlet", "topic", "list", "--no-headers", "-b", brokers).stdout.splitlines()]
-    # Each broker learns of a topic by itself.
+    # Each broker learns about a new topic independently.
     until(lambda: listed() == topics, 30, f"the topics {topics}")
     sent = init.run("martlet", "produce", topics[0], "-k", "a", "-b", brokers, input="plum\n")
     assert sent.returncode == 0, sent.stderr

@@ -26,7 +26,7 @@ def record(value, key=None, **headers):
 
 @pytest.fixture
 def shop(make_broker):
-    """A broker with orders, a group that is behind, and a dead letter."""
+    """A broker with an `orders` topic, a lagging consumer group and one dead letter."""
     broker = make_broker(SETTING, "group.initial.rebalance.delay.ms=0")
     broker.console = f"http://127.0.0.1:{admin_port(broker)}/console/"
     run(broker, "topic", "create", "orders", "--partitions", "3")
@@ -47,7 +47,7 @@ def browser():
 
 
 def port(broker):
-    """A broker listens a moment before its console is there."""
+    """Returns the admin port once the console is ready, which is shortly after the broker starts listening."""
     number = admin_port(broker)
     if getattr(broker, "console_port", None) != number:
         until(lambda: b"The node opens its logs" not in ask(number, "/console/")[2])
@@ -56,7 +56,7 @@ def port(broker):
 
 
 def post(broker, screen, /, headers=None, cookie=None, **form):
-    """Sends a form as a browser does from a page of the console."""
+    """Submits a form as a browser would from a console page."""
     connection = http.client.HTTPConnection("127.0.0.1", port(broker), timeout=60)
     own = {"Cookie": cookie} if cookie else {}
     connection.request("GET", "/console/new-topic", headers=own)

@@ -16,7 +16,7 @@ def data(value):
 
 
 class Peer:
-    """A connection that sends one request after the other."""
+    """A raw Kafka connection that sends requests sequentially."""
 
     def __init__(self, port):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
@@ -26,7 +26,7 @@ class Peer:
         self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + body))
 
     def send_flexible(self, key, version, body):
-        """For versions with compact lengths."""
+        """Sends a request in a flexible version, which uses compact lengths."""
         self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + b"\0" + body))
 
     def answer(self):

@@ -1,4 +1,4 @@
-"""A broker whose instructions are counted by valgrind: a busy machine changes nothing."""
+"""Brokers that run under Valgrind, whose instruction counts do not depend on machine load."""
 import platform
 import re
 import shutil
@@ -10,7 +10,7 @@ from harness import BINARY, SUPPORT, Broker, until
 
 
 class CountedBroker(Broker):
-    """A broker under callgrind, whose system calls and copies are counted, too."""
+    """A broker under Callgrind. System calls and copied bytes are counted as well as instructions."""
 
     def __init__(self, folder, *settings, options=()):
         if platform.machine() != "x86_64" or not shutil.which("valgrind"):
@@ -23,7 +23,7 @@ class CountedBroker(Broker):
         self.dumps = 0
 
     def launch(self):
-        # Without debug information, which valgrind cannot always read.
+        # Strip the debug information, which Valgrind cannot always read.
         program = self.folder.parent / "martlet"
         subprocess.run(["strip", "-o", program, BINARY], check=True)
         counter = self.folder.parent / "copied_bytes.so"
@@ -40,14 +40,16 @@ class CountedBroker(Broker):
         assert self.process.poll() is None, self.calls.read_text()[-2000:]
 
     def dump(self):
-        """Makes valgrind write what it has counted since the last call. The beginning of the files' names."""
+        """Makes Valgrind dump its counts since the previous call, and returns the name prefix of the dump files."""
         self.dumps += 1
         subprocess.run(["callgrind_control", "-d", str(self.process.pid)], check=True, capture_output=True)
         return f"{self.profile.name}.{self.dumps}"
 
     def counts(self):
-        """Instructions since the last call, system calls and copied bytes since the start. Reading the clock is no call outside of
-        valgrind."""
+        """Returns the instructions since the previous call, and the system calls and copied bytes since startup.
+
+        clock_gettime is excluded, because it is a system call only under Valgrind.
+        """
         part = self.profile.with_name(self.dump())
         total = until(lambda: part.exists() and re.search(r"^totals: (\d+)", part.read_text(), re.MULTILINE), 60)
         traced = self.calls.read_text(errors="replace")
@@ -57,14 +59,14 @@ class CountedBroker(Broker):
 
 
 class CountedThreads(CountedBroker):
-    """A broker with one event loop, whose instructions are counted for each thread."""
+    """A broker with one event loop and per-thread instruction counts."""
 
     def __init__(self, folder, *settings):
         super().__init__(folder, "martlet.threads=1", *settings, options=["--separate-threads=yes"])
         self.loop = None
 
     def totals(self):
-        """Instructions of each thread since the last call."""
+        """Returns each thread's instruction count since the previous call."""
         name = self.dump()
 
         def read():
@@ -74,10 +76,10 @@ class CountedThreads(CountedBroker):
         return until(read, 60)
 
     def of_loop(self, work):
-        """The instructions of the event loop while `work` runs."""
+        """Returns the number of instructions that the event loop executes while `work` runs."""
         self.totals()
         work()
         found = self.totals()
-        # The loop handles requests; the first work that is counted must be such.
+        # The busiest thread of the first measurement is taken to be the event loop, so the first `work` must send requests.
         self.loop = self.loop or max(found, key=found.get)
         return found[self.loop]

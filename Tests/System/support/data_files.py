@@ -1,4 +1,4 @@
-"""Reads the files of a data folder. Written from Docs/data-files.md and nothing else: a second witness of it."""
+"""Parses the files in a data directory. Written from Docs/data-files.md alone, as an independent check of that page."""
 import base64
 import dataclasses
 import gzip
@@ -12,22 +12,22 @@ import zstandard
 from crc32c import crc32c
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-CODEC_BITS, BROKER_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 7, 8, 16, 32, 64
+CODEC_BITS, LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 7, 8, 16, 32, 64
 ABORT, COMMIT = 0, 1
 BATCH_HEADER = struct.Struct(">qiibIhiqqqhii")
 SNAPPY_FRAMING = bytes.fromhex("82534e4150505900")
 
 
 class Damaged(ValueError):
-    """A file is not what the page says."""
+    """A file does not match its documented format."""
 
 
-def need(condition, what):
+def require(condition, what):
     if not condition:
         raise Damaged(what)
 
 
-# What lies in which file.
+# File types.
 
 KINDS = [(kind, re.compile(pattern)) for kind, pattern in [
     ("log", r"\d{20}\.log"),
@@ -48,7 +48,7 @@ UNFINISHED = (".tmp", ".cleaned")
 
 
 def kind_of(name):
-    """What the file with this name holds; None for a name that the page does not have."""
+    """Returns the file type for a file name, or None if the name is not documented."""
     plain = name.removesuffix(".deleted").removesuffix(".swap")
     if name.endswith(UNFINISHED):
         return "unfinished" if kind_of(name.rsplit(".", 1)[0]) else None
@@ -56,21 +56,21 @@ def kind_of(name):
 
 
 def base_of(name):
-    """The number that the names of a segment's files begin with."""
+    """Returns the base offset from the name of a segment file."""
     return int(name[:20])
 
 
-# Bytes.
+# Binary decoding.
 
 class Bytes:
-    """Takes fields off the front of some bytes."""
+    """Reads fields sequentially from a byte string."""
 
     def __init__(self, data):
         self.data = data
         self.at = 0
 
     def take(self, count):
-        need(0 <= count <= len(self.data) - self.at, "cut short")
+        require(0 <= count <= len(self.data) - self.at, "cut short")
         self.at += count
         return self.data[self.at - count:self.at]
 
@@ -85,17 +85,17 @@ class Bytes:
             shift += 7
             if byte < 0x80:
                 break
-        need(value < 1 << bits, "a varint that is too large")
+        require(value < 1 << bits, "a varint that is too large")
         return value >> 1 ^ -(value & 1)
 
     def sized(self):
-        """A length and as many bytes; None where the length is -1."""
+        """Reads length-prefixed bytes. Returns None if the length is -1."""
         count = self.varint()
         return None if count == -1 else self.take(count)
 
     def name(self):
         data = self.sized()
-        need(data is not None, "a header without a name")
+        require(data is not None, "a header without a name")
         return data.decode()
 
     def is_empty(self):
@@ -110,10 +110,10 @@ class Record:
     timestamp: int
     key: bytes | None
     value: bytes | None
-    headers: list  # of pairs of str and bytes or None
+    headers: list  # (str, bytes or None) pairs
 
     def marker(self):
-        """Type of a control record and, of an end of a transaction, the epoch of the coordinator."""
+        """Returns a control record's type and, for a transaction marker, the coordinator epoch."""
         _, kind = struct.unpack(">hh", self.key)
         if kind not in (ABORT, COMMIT):
             return kind, None
@@ -145,7 +145,7 @@ class Batch:
 
     @property
     def has_broker_time(self):
-        return self.attributes & BROKER_TIME != 0
+        return self.attributes & LOG_APPEND_TIME != 0
 
     @property
     def is_transactional(self):
@@ -169,7 +169,7 @@ class Batch:
         return -1 if self.base_sequence == -1 else (self.base_sequence + record.offset - self.base_offset) & 0x7FFFFFFF
 
 
-def unpack(codec, data):
+def decompress(codec, data):
     if codec == "none":
         return data
     if codec == "gzip":
@@ -179,7 +179,7 @@ def unpack(codec, data):
     if codec == "zstd":
         frame = zstandard.ZstdDecompressor().decompressobj()
         plain = frame.decompress(data)
-        need(frame.eof and not frame.unused_data, "not one frame of zstd")
+        require(frame.eof and not frame.unused_data, "not one frame of zstd")
         return plain
     if not data.startswith(SNAPPY_FRAMING):
         return snappy.uncompress(data)
@@ -192,39 +192,39 @@ def unpack(codec, data):
 
 def _read_record(data, batch):
     record = Bytes(data.take(data.varint()))
-    need(record.take(1) == b"\0", "attributes of a record")
+    require(record.take(1) == b"\0", "attributes of a record")
     timestamp = batch.base_timestamp + record.varint(64)
     offset = batch.base_offset + record.varint()
     key, value = record.sized(), record.sized()
     headers = [(record.name(), record.sized()) for _ in range(record.varint())]
-    need(record.is_empty(), "bytes behind a record")
+    require(record.is_empty(), "bytes behind a record")
     return Record(offset, batch.max_timestamp if batch.has_broker_time else timestamp, key, value, headers)
 
 
 def _read_records(batch):
-    data = Bytes(unpack(batch.codec, batch.packed))
+    data = Bytes(decompress(batch.codec, batch.packed))
     records = [_read_record(data, batch) for _ in range(batch.count)]
-    need(data.is_empty(), "bytes behind the records")
+    require(data.is_empty(), "bytes behind the records")
     offsets = [batch.base_offset - 1] + [r.offset for r in records] + [batch.last_offset + 1]
-    need(all(a < b for a, b in zip(offsets, offsets[1:])), "offsets of records")
+    require(all(a < b for a, b in zip(offsets, offsets[1:])), "offsets of records")
     return records
 
 
 def read_log(data):
-    """The batches of a .log or .checkpoint file; every byte of it has to belong to one."""
+    """Returns the record batches in a .log or .checkpoint file. Every byte must belong to a batch."""
     batches, rest, next_offset = [], Bytes(data), 0
     while not rest.is_empty():
         position = rest.at
         length = struct.unpack(">8xi", rest.take(12))[0]
-        need(length >= BATCH_HEADER.size - 12, f"length of the batch at {position}")
+        require(length >= BATCH_HEADER.size - 12, f"length of the batch at {position}")
         whole = data[position:position + 12] + rest.take(length)
         (base, length, epoch, magic, checksum, attributes, delta, base_timestamp, max_timestamp, producer,
          producer_epoch, sequence, count) = BATCH_HEADER.unpack_from(whole)
-        need(magic == 2, f"magic of the batch at {position}")
-        need(crc32c(whole[21:]) == checksum, f"checksum of the batch at {position}")
-        need(attributes & ~127 == 0 and attributes & CODEC_BITS < len(CODECS), f"attributes at {position}")
-        need(base >= next_offset and delta >= 0, f"offsets of the batch at {position}")
-        need(count >= 0, f"record count of the batch at {position}")
+        require(magic == 2, f"magic of the batch at {position}")
+        require(crc32c(whole[21:]) == checksum, f"checksum of the batch at {position}")
+        require(attributes & ~127 == 0 and attributes & CODEC_BITS < len(CODECS), f"attributes at {position}")
+        require(base >= next_offset and delta >= 0, f"offsets of the batch at {position}")
+        require(count >= 0, f"record count of the batch at {position}")
         next_offset = base + delta + 1
         batch = Batch(position, len(whole), base, epoch, checksum, attributes, base + delta, base_timestamp,
                       max_timestamp, producer, producer_epoch, sequence, count, whole[BATCH_HEADER.size:])
@@ -236,7 +236,7 @@ def read_log(data):
 # Indexes.
 
 def _entries(data, layout):
-    need(len(data) % struct.calcsize(layout) == 0, "a part of an entry")
+    require(len(data) % struct.calcsize(layout) == 0, "a part of an entry")
     return list(struct.iter_unpack(layout, data))
 
 
@@ -251,19 +251,19 @@ def _without_padding(entries):
 
 
 def read_index(data, base):
-    """Pairs of a batch's last offset and its position."""
+    """Returns (last offset of a batch, file position) pairs."""
     entries = _without_padding(_entries(data, ">ii"))
-    need(_ascending(entries), "not ascending")
+    require(_ascending(entries), "not ascending")
     return [(base + offset, position) for offset, position in entries]
 
 
 def read_time_index(data, base):
-    """Pairs of a timestamp and the last offset of the first batch that has it."""
+    """Returns (timestamp, last offset of the first batch with that timestamp) pairs."""
     entries = _entries(data, ">qi")
-    # A lone entry of zeros is a first record with timestamp 0.
+    # A single all-zero entry is not padding, but a first record with timestamp 0.
     if len(entries) > 1:
         entries = _without_padding(entries)
-    need(_ascending(entries), "not ascending")
+    require(_ascending(entries), "not ascending")
     return [(timestamp, base + offset) for timestamp, offset in entries]
 
 
@@ -278,11 +278,11 @@ class Aborted:
 
 def read_transaction_index(data):
     entries = [Aborted(*entry) for entry in _entries(data, ">hqqqq")]
-    need(all(entry.version == 0 for entry in entries), "version")
+    require(all(entry.version == 0 for entry in entries), "version")
     return entries
 
 
-# Producers.
+# Producer state snapshots.
 
 @dataclasses.dataclass
 class Producer:
@@ -303,53 +303,53 @@ class Producer:
 def read_snapshot(data):
     file = Bytes(data)
     version, checksum = file.fields(">hI")
-    need(version == 1, "version")
-    need(crc32c(data[6:]) == checksum, "checksum")
+    require(version == 1, "version")
+    require(crc32c(data[6:]) == checksum, "checksum")
     count, = file.fields(">i")
     producers = [Producer(*file.fields(">qhiqiqiq")) for _ in range(count)]
-    need(file.is_empty(), "bytes behind the producers")
+    require(file.is_empty(), "bytes behind the producers")
     return producers
 
 
-# Text.
+# Text files.
 
 def _checkpoint_lines(data):
     version, count, *lines, rest = data.decode().split("\n")
-    need(version == "0", "version")
-    need(int(count) == len(lines) and rest == "", "count")
+    require(version == "0", "version")
+    require(int(count) == len(lines) and rest == "", "count")
     return lines
 
 
 def read_offsets(data):
-    """Topic and partition to offset, without the lines that name a topic's id."""
+    """Returns a map from (topic, partition) to offset, skipping the lines that record topic IDs."""
     found = {}
     for line in _checkpoint_lines(data):
         topic, partition, offset = line.split(" ")
         if ":" in topic:
-            need(partition == offset == "0" and len(topic.split(":")[1]) == 22, "a topic id")
+            require(partition == offset == "0" and len(topic.split(":")[1]) == 22, "a topic id")
             continue
-        need((topic, int(partition)) not in found, "a partition twice")
+        require((topic, int(partition)) not in found, "a partition twice")
         found[topic, int(partition)] = int(offset)
     return found
 
 
 def read_inventory(data):
-    """Topic and partition to broker epoch, first offset, end and digest."""
+    """Returns a map from (topic, partition) to (broker epoch, start offset, end offset, digest)."""
     entries = [line.split(" ") for line in _checkpoint_lines(data)]
     return {(topic, int(partition)): tuple(map(int, rest)) for topic, partition, *rest in entries}
 
 
 def read_epochs(data):
-    """Pairs of an epoch and its first offset."""
+    """Returns (leader epoch, start offset) pairs."""
     return [(int(epoch), int(offset)) for epoch, offset in (line.split(" ") for line in _checkpoint_lines(data))]
 
 
 def read_partition(data):
-    """The id of the topic."""
+    """Returns the topic ID from a partition.metadata file."""
     lines = data.decode().split("\n")
-    need(len(lines) == 2 and lines[0] == "version: 0" and lines[1].startswith("topic_id: "), "not what it should be")
+    require(len(lines) == 2 and lines[0] == "version: 0" and lines[1].startswith("topic_id: "), "not what it should be")
     topic = base64.b64decode(lines[1].removeprefix("topic_id: ") + "==", altchars=b"-_", validate=True)
-    need(len(topic) == 16, "length of the id")
+    require(len(topic) == 16, "length of the id")
     return topic
 
 
@@ -358,17 +358,17 @@ def read_properties(data):
     return dict(line.split("=", 1) for line in lines)
 
 
-def read_uptime(data):
-    """The boot id of the machine that uses the folder; None after an orderly stop."""
-    need(re.fullmatch(rb"([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?", data), "no boot id")
+def read_boot_id(data):
+    """Returns the boot ID of the machine that is using the directory, or None after a clean shutdown."""
+    require(re.fullmatch(rb"([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?", data), "no boot id")
     return data.decode() or None
 
 
 def read(name, data):
-    """What the file with this name says."""
+    """Parses `data` in the format that the file name implies."""
     kind = kind_of(name)
     if kind in ("index", "timeindex"):
         return {"index": read_index, "timeindex": read_time_index}[kind](data, base_of(name))
     return {"log": read_log, "txnindex": read_transaction_index, "snapshot": read_snapshot, "epochs": read_epochs,
             "offsets": read_offsets, "inventory": read_inventory, "partition": read_partition, "properties": read_properties,
-            "json": json.loads, "uptime": read_uptime, "unfinished": bytes}[kind](data)
+            "json": json.loads, "uptime": read_boot_id, "unfinished": bytes}[kind](data)

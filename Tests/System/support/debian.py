@@ -1,4 +1,4 @@
-"""A Debian 12 without a compiler, unpacked in a folder, for tests of what users install. It is made once and kept in .build."""
+"""A Debian 12 root filesystem without a compiler, for testing the artifacts that users install. Built once and cached in .build."""
 import fcntl
 import hashlib
 import re
@@ -11,15 +11,15 @@ PACKAGES = ROOT / ".build/package"
 
 
 def package():
-    """The Debian package of this version; the test is skipped where there is none."""
+    """Returns this version's Debian package, or skips the test if it has not been built."""
     found = sorted(PACKAGES.glob("martlet_*.deb"))
     if not found:
         pytest.skip("there is no package in .build/package: run `make package`")
     return found[-1]
 
 
-def made_once(path, *command):
-    """The file at `path`, made by the command if it is missing. The test is skipped if that takes what this machine lacks."""
+def build_if_missing(path, *command):
+    """Returns `path`, running `command` to build it if it is missing. Skips the test if this machine cannot build it."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with open(path.with_name(path.name + ".lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -32,13 +32,13 @@ def made_once(path, *command):
 
 
 def inside(root, *words, user="0:0"):
-    """The command that runs `words` in an unpacked system. Its mounts are seen by its own processes only, and end with them."""
+    """Returns a command that runs `words` in a chroot. Its mounts are private to its processes and disappear when they exit."""
     script = f'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && exec chroot --userspec={user} "$0" "$@"'
     return ["unshare", "--mount", "sh", "-c", script, str(root), *map(str, words)]
 
 
 class Debian:
-    """An unpacked Debian, in which packages can be installed."""
+    """An unpacked Debian root filesystem in which packages can be installed."""
 
     def __init__(self, archive, folder):
         self.root = folder
@@ -62,13 +62,13 @@ class Debian:
 
 
 def with_dependencies(folder):
-    """A system that has all that the package needs, and what the tests do."""
+    """Returns a Debian system with the package's dependencies and the tools that the tests need."""
     fields = subprocess.run(
         ["dpkg-deb", "--field", str(package()), "Depends"], capture_output=True, text=True, check=True).stdout
-    # Those that the images add are of use to the package, but it does without.
+    # The extra packages that the container images install are optional dependencies of the Debian package.
     names = ["systemd", "kcat", "libcurl4", "ca-certificates", *re.findall(r"(?:^|, )([a-z0-9.+-]+)", fields)]
     key = hashlib.sha256(" ".join(names).encode()).hexdigest()[:12]
-    archive = made_once(
+    archive = build_if_missing(
         ROOT / f".build/debian/{key}.tar", ROOT / "Tools/Package/debian-root", ROOT / f".build/debian/{key}.tar",
         "--include=" + ",".join(names))
     return Debian(archive, folder)

@@ -1,4 +1,4 @@
-"""A bad disk for the real process: see disk_faults.c."""
+"""Disk fault injection for a real broker process; see disk_faults.c."""
 import mmap
 import pathlib
 import struct
@@ -12,7 +12,7 @@ SIZE = ONLY + 256
 
 
 class FaultyDisk:
-    """Builds the library, and tells it what to do. Fields are attributes, named as in disk_faults.c."""
+    """Builds and controls the LD_PRELOAD library. Its control fields are exposed as attributes, named as in disk_faults.c."""
 
     def __init__(self, folder: pathlib.Path, root: pathlib.Path):
         library = folder / "disk_faults.so"
@@ -26,7 +26,7 @@ class FaultyDisk:
         self.space = -1
 
     def only(self, part: str):
-        """From now on only paths that contain `part` fail."""
+        """Restricts faults to paths that contain `part`."""
         text = part.encode()
         self.memory[ONLY:ONLY + len(text) + 1] = text + b"\0"
 

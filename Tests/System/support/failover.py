@@ -1,4 +1,4 @@
-"""How long a cluster takes no writes when one of its nodes goes."""
+"""Measures how long a cluster is unavailable for writes when one of its nodes goes down."""
 import json
 import subprocess
 import threading
@@ -11,7 +11,7 @@ from harness import BINARY, until
 
 
 def cluster(folder, settings=()):
-    """Three nodes with the default timeouts, and a topic with one partition."""
+    """Starts three nodes with the default timeouts, and creates a single-partition topic."""
     made = Cluster(folder, has_links=False)
     for node in made.nodes:
         del node.settings["broker.heartbeat.interval.ms"]
@@ -23,7 +23,7 @@ def cluster(folder, settings=()):
 
 
 class Probe:
-    """The longest pause between acknowledgements, once they come."""
+    """A producer that measures the longest gap between acknowledgements, after a warm-up."""
 
     def __init__(self, servers):
         self.longest, self.last, self.count, self.running = 0.0, time.monotonic(), 0, True
@@ -37,14 +37,14 @@ class Probe:
             time.sleep(0.01)
         self.longest = 0.0
 
-    def _note(self, error, _):
+    def _on_delivery(self, error, _):
         now = time.monotonic()
         assert error is None, error
         self.longest, self.last, self.count = max(self.longest, now - self.last), now, self.count + 1
 
     def _run(self):
         while self.running:
-            self.producer.produce("t", b"x", partition=0, on_delivery=self._note)
+            self.producer.produce("t", b"x", partition=0, on_delivery=self._on_delivery)
             self.producer.poll(0.01)
         self.producer.flush(60)
 
@@ -55,26 +55,26 @@ class Probe:
 
 
 def leader(cluster):
-    """The node that leads; the one that is asked may not know of the topic yet."""
+    """Returns the partition leader. Retries because the broker that responds may not know the topic yet."""
     admin = AdminClient({"bootstrap.servers": cluster.servers})
     found = until(lambda: admin.list_topics("t", timeout=60).topics["t"].partitions.get(0))
     return cluster.nodes[found.leader - 1]
 
 
 def coordinator(cluster, group):
-    """The node that has the offsets of the group."""
+    """Returns the node that coordinates the group and stores its offsets."""
     admin = AdminClient({"bootstrap.servers": cluster.servers})
     return cluster.nodes[admin.describe_consumer_groups([group])[group].result(timeout=30).coordinator.id - 1]
 
 
 def controller(cluster):
-    said = subprocess.run(
+    result = subprocess.run(
         [str(BINARY), "cluster", "quorum", "-o", "json", "-b", cluster.servers], capture_output=True, text=True, check=True)
-    return cluster.nodes[json.loads(said.stdout)["leader"] - 1]
+    return cluster.nodes[json.loads(result.stdout)["leader"] - 1]
 
 
 def away_from(cluster, other):
-    """Another node leads the partition than `other`, so that only one of the two roles goes."""
+    """Moves partition leadership off `other`, so that a node failure affects only one of the two roles."""
     if leader(cluster) is other:
         subprocess.run([str(BINARY), "cluster", "drain", str(other.number), "--execute", "-b", cluster.servers],
                        capture_output=True)
@@ -107,19 +107,19 @@ def stopped(node):
 
 
 def committed(cluster, group, offset):
-    """Commits an offset of the group by a new client; returns the seconds until the cluster has it."""
+    """Commits a group offset from a new client, and returns the seconds until the commit succeeds."""
     began = time.monotonic()
     consumer = Consumer({
         "bootstrap.servers": cluster.servers, "group.id": group, "enable.auto.commit": False, "log_level": 0,
         "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 50, "retry.backoff.ms": 10, "retry.backoff.max.ms": 50})
 
-    def commits():
+    def try_commit():
         try:
             return consumer.commit(offsets=[TopicPartition("t", 0, offset)], asynchronous=False)
-        except Exception:  # noqa: BLE001 the client gives up before there is a coordinator
+        except Exception:  # noqa: BLE001 the client gives up before a coordinator is available
             return None
 
-    until(commits, 60)
+    until(try_commit, 60)
     took = time.monotonic() - began
     consumer.close()
     return took

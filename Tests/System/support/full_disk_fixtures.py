@@ -6,7 +6,7 @@ VALUE = b"x" * 10_000
 
 
 class Writer:
-    """Sends numbered records of 10 kB to partition 0 and remembers where each was acknowledged."""
+    """Produces numbered 10 kB records to partition 0, and tracks the offset at which each was acknowledged."""
 
     def __init__(self, address, topic="t", **settings):
         self.topic = topic
@@ -46,7 +46,7 @@ def make_topic(address, name="t", partitions=1, **config):
 
 
 def keys(address, topic="t"):
-    """The keys of partition 0 by offset, from its first record to its end."""
+    """Reads all of partition 0 and returns a map from offset to key."""
     consumer = confluent_kafka.Consumer({"bootstrap.servers": address, "group.id": "none", "enable.auto.commit": False,
                                          "enable.partition.eof": True, "auto.offset.reset": "earliest"})
     consumer.assign([confluent_kafka.TopicPartition(topic, 0, confluent_kafka.OFFSET_BEGINNING)])

@@ -37,7 +37,7 @@ def lag(cluster, group):
 
 
 def caught_up(cluster, group):
-    """Whether the group has committed the end of all partitions; one without a commit has not."""
+    """Returns whether the group has committed the end offset of every partition. False if any partition has no commit."""
     return all(row["lag"] == 0 for row in lag(cluster, group)["partitions"])
 
 

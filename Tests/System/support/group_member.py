@@ -1,10 +1,10 @@
-"""One member of a group as a process, by the library that its first argument names:
+"""Runs one consumer group member as a process, using the client library named by the first argument:
 
     group_member.py LIBRARY STRATEGY HOST:PORT GROUP TOPIC NAME [INSTANCE]
 
-It writes a line for all that happens to it, each by one call, so that the lines of several members on one pipe are whole and in
-the order in which things happened: `NAME assigned 0,1`, `NAME revoked 0,1`, `NAME read PARTITION VALUE`. What it has written of
-a record comes before the commit of it. SIGTERM lets it leave in order.
+Prints one line per event: `NAME assigned 0,1`, `NAME revoked 0,1` or `NAME read PARTITION VALUE`. Each line is a single write, so
+the lines of members that share a pipe stay intact and in chronological order. A record is printed before its offset is committed.
+On SIGTERM, the member leaves the group gracefully.
 """
 import asyncio
 import os
@@ -18,17 +18,17 @@ INSTANCE = sys.argv[7] if len(sys.argv) > 7 else None
 ending = False
 
 
-def end(*_):
+def request_stop(*_):
     global ending
     ending = True
 
 
-def tell(*words):
+def report(*words):
     os.write(1, (" ".join([NAME, *map(str, words)]) + "\n").encode())
 
 
-def tell_partitions(word, partitions):
-    tell(word, ",".join(str(p.partition) for p in partitions) or "-")
+def report_partitions(word, partitions):
+    report(word, ",".join(str(p.partition) for p in partitions) or "-")
 
 
 def confluent():
@@ -43,17 +43,17 @@ def confluent():
     if INSTANCE:
         settings["group.instance.id"] = INSTANCE
     consumer = confluent_kafka.Consumer(settings)
-    consumer.subscribe([TOPIC], on_assign=lambda _, p: tell_partitions("assigned", p),
-                       on_revoke=lambda _, p: tell_partitions("revoked", p), on_lost=lambda _, p: tell_partitions("revoked", p))
+    consumer.subscribe([TOPIC], on_assign=lambda _, p: report_partitions("assigned", p),
+                       on_revoke=lambda _, p: report_partitions("revoked", p), on_lost=lambda _, p: report_partitions("revoked", p))
     while not ending:
         message = consumer.poll(0.1)
         if message is None or message.error():
             continue
-        tell("read", message.partition(), message.value().decode())
+        report("read", message.partition(), message.value().decode())
         try:
             consumer.store_offsets(message)
         except confluent_kafka.KafkaException:
-            pass  # given up meanwhile: others read it again
+            pass  # The partition was revoked in the meantime, so its next owner reads the record again.
     consumer.close()
 
 
@@ -69,10 +69,10 @@ def kafka_python():
 
     class Listener(ConsumerRebalanceListener):
         def on_partitions_assigned(self, assigned):
-            tell_partitions("assigned", assigned)
+            report_partitions("assigned", assigned)
 
         def on_partitions_revoked(self, revoked):
-            tell_partitions("revoked", revoked)
+            report_partitions("revoked", revoked)
 
     consumer = KafkaConsumer(
         bootstrap_servers=ADDRESS, group_id=GROUP, auto_offset_reset="earliest", group_instance_id=INSTANCE,
@@ -81,13 +81,13 @@ def kafka_python():
     consumer.subscribe([TOPIC], listener=Listener())
     while not ending:
         try:
-            # Shorter, it may end in the middle of a join, whose answer this client then loses.
+            # A shorter timeout can expire during a JoinGroup request, and kafka-python then loses the response.
             polled = consumer.poll(timeout_ms=3000)
         except KafkaConnectionError:
-            continue  # no broker is there now
+            continue  # No broker is reachable at the moment.
         for records in polled.values():
             for record in records:
-                tell("read", record.partition, record.value.decode())
+                report("read", record.partition, record.value.decode())
     consumer.close()
 
 
@@ -101,10 +101,10 @@ async def aiokafka():
 
     class Listener(ConsumerRebalanceListener):
         async def on_partitions_assigned(self, assigned):
-            tell_partitions("assigned", assigned)
+            report_partitions("assigned", assigned)
 
         async def on_partitions_revoked(self, revoked):
-            tell_partitions("revoked", revoked)
+            report_partitions("revoked", revoked)
 
     consumer = AIOKafkaConsumer(
         bootstrap_servers=ADDRESS, group_id=GROUP, auto_offset_reset="earliest", group_instance_id=INSTANCE,
@@ -115,16 +115,16 @@ async def aiokafka():
     while not ending:
         for records in (await consumer.getmany(timeout_ms=100)).values():
             for record in records:
-                tell("read", record.partition, record.value.decode())
-    # This client does not say so when it ends.
-    tell_partitions("revoked", consumer.assignment())
+                report("read", record.partition, record.value.decode())
+    # aiokafka does not call the rebalance listener when it stops.
+    report_partitions("revoked", consumer.assignment())
     await consumer.stop()
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, end)
+    signal.signal(signal.SIGTERM, request_stop)
     if LIBRARY == "aiokafka":
         asyncio.run(aiokafka())
     else:
         {"confluent": confluent, "kafka-python": kafka_python}[LIBRARY]()
-    tell("over")
+    report("over")

@@ -8,7 +8,7 @@ import confluent_kafka.admin
 PARTITIONS = 6
 SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=5", "group.min.session.timeout.ms=1000",
             "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=200"]
-# In place of an assignment strategy: the broker assigns (KIP-848).
+# Pass this instead of an assignment strategy to use broker-side assignment (KIP-848).
 NEW_PROTOCOL = "new protocol"
 PATIENCE = 45
 
@@ -23,7 +23,7 @@ def produce(broker, start, count):
 
 
 class Member(threading.Thread):
-    """A librdkafka consumer in a thread of its own, which tells what it gets."""
+    """A librdkafka consumer on its own thread, which reports its records and assignments to `shared`."""
 
     def __init__(self, broker, shared, strategy="range", instance=None, session_ms=6000):
         super().__init__(daemon=True)
@@ -77,7 +77,7 @@ class Member(threading.Thread):
 
 
 class Shared:
-    """What all members together have, checked as it changes."""
+    """The records and partition ownership of all members. Ownership is checked for conflicts on every assignment."""
 
     def __init__(self):
         self.lock = threading.Condition()

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-# A shell starts what runs in its background without the interrupt, and children inherit that.
+# A shell starts background jobs with SIGINT ignored, and child processes would inherit that disposition.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
@@ -34,7 +34,7 @@ PORTS = itertools.cycle(worker_ports(
 
 
 def until(condition, seconds=120, what="it did not come to that"):
-    """What `condition` answers, as soon as that is something."""
+    """Polls `condition` and returns its first truthy result."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):
         if time.monotonic() > deadline:
@@ -54,23 +54,27 @@ def free_port() -> int:
 
 
 def run_as_root(*words):
-    """Runs a command that changes the machine, such as `mount`. Skips the test where that is not allowed: a user lacks the
-    right, and so may root in a container."""
+    """Runs a privileged command, such as `mount`. Skips the test if the command is not permitted, as for an ordinary user and
+    sometimes for root in a container.
+    """
     done = subprocess.run([str(word) for word in words], capture_output=True, text=True)
     if done.returncode != 0:
         pytest.skip(f"`{words[0]}` is not allowed here: {done.stderr.strip().splitlines()[0]}")
 
 
 def pause(process: subprocess.Popen):
-    """Halts a child; answers when the last of its threads stands still, which a busy machine takes its time for."""
+    """Suspends a child process and waits until all its threads have stopped, which can take a while on a busy machine."""
     process.send_signal(signal.SIGSTOP)
-    # One that has ended is told of, too, and left for others to reap.
+    # WEXITED also reports a child that has exited, and WNOWAIT leaves it to be reaped later.
     found = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     assert found.si_code == os.CLD_STOPPED, f"it has ended: {found}"
 
 
 def takes_signals(process: subprocess.Popen) -> bool:
-    """Whether SIGTERM asks a child to stop; until it does, it ends it. The handler of SIGHUP is the last that a broker sets."""
+    """Returns whether a broker has installed its signal handlers, of which the SIGHUP handler is the last.
+
+    Until then, SIGTERM terminates the process instead of starting a graceful shutdown.
+    """
     for line in pathlib.Path(f"/proc/{process.pid}/status").read_text().splitlines():
         if line.startswith("SigCgt:"):
             return bool(int(line.split()[1], 16) >> signal.SIGHUP - 1 & 1)
@@ -82,20 +86,20 @@ def go_on(process: subprocess.Popen):
 
 
 class Broker:
-    """One broker process on a data folder of its own."""
+    """A broker process with its own data directory."""
 
     def __init__(self, folder: pathlib.Path, settings=(), environment=None):
         self.folder = folder
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.settings = list(settings)
-        # Two event loops on small machines, too: what they tell each other is tested everywhere.
+        # Use two event loops even on small machines, so that cross-loop communication is always tested.
         self.environment = {"MARTLET_THREADS": "2", **os.environ, **(environment or {})}
         self.process = None
         self.log = folder.parent / "broker.log"
 
     def launch(self):
-        """Starts the process, and does not wait for it."""
+        """Starts the process without waiting for it to listen."""
         arguments = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{self.address}",
                      "--set", f"log.dirs={self.folder}"]
         for setting in self.settings:
@@ -118,7 +122,10 @@ class Broker:
         raise TimeoutError("the broker does not listen")
 
     def has_all_listeners(self):
-        """It opens one after the other. A connection to find that out would count in its metrics and logs."""
+        """Returns whether all listeners are open; the broker opens them one at a time.
+
+        Reads /proc/net, because a probe connection would show up in the broker's metrics and log.
+        """
         named = [setting for setting in self.settings if setting.startswith("listeners=")]
         wanted = [int(port) for port in re.findall(r":([1-9]\d*)(?:,|$)", named[-1])] if named else []
         if len(wanted) < 2:
@@ -139,7 +146,7 @@ class Broker:
         return self.process is not None and self.process.poll() is None
 
     def resident_kib(self, field="VmRSS") -> int:
-        """The memory of the process; with VmHWM the most that it has had."""
+        """Returns the resident set size of the process, or its peak if `field` is VmHWM."""
         for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines():
             if line.startswith(f"{field}:"):
                 return int(line.split()[1])

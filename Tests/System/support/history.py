@@ -1,4 +1,4 @@
-"""What producers sent, what was acknowledged, and whether a log agrees: nothing lost, doubled, out of order, or from nowhere."""
+"""Tracks sent and acknowledged records, and checks a log for lost, duplicated, reordered and phantom records."""
 import threading
 
 import kafka
@@ -6,14 +6,14 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 
 class Writer:
-    """An idempotent producer with acks=all that sends numbered records to one partition until it is told to stop."""
+    """An idempotent producer with acks=all that sends numbered records to one partition until it is stopped."""
 
     def __init__(self, servers, topic, partition, pace=0.001):
         self.topic, self.partition, self.pace = topic, partition, pace
         self.sent = 0
         self.acknowledged = {}
         self.failures = []
-        # Librdkafka's own word for errors that a client does not live through.
+        # Errors that librdkafka classifies as fatal: the client cannot recover from them.
         self.fatal = []
         self.stopping = threading.Event()
         self.producer = Producer({
@@ -48,7 +48,7 @@ class Writer:
 
 
 class KafkaPythonWriter:
-    """The same with kafka-python, which is an implementation of its own and blocks where librdkafka refuses."""
+    """The equivalent producer for kafka-python, an independent implementation that blocks where librdkafka rejects a record."""
 
     WINDOW = 5000
 
@@ -96,7 +96,7 @@ class KafkaPythonWriter:
 
 
 def read(servers, topic, partition, seconds=60):
-    """The records of a partition up to its end, as (offset, number)."""
+    """Returns all records of a partition as (offset, number) pairs."""
     consumer = Consumer({
         "bootstrap.servers": servers, "group.id": "none", "enable.auto.commit": False, "enable.partition.eof": True,
         "auto.offset.reset": "error", "check.crcs": True, "log_level": 0})
@@ -117,7 +117,7 @@ def read(servers, topic, partition, seconds=60):
 
 
 def faults(writer, records):
-    """What is wrong with the records of the partition that `writer` alone wrote to, in words; nothing if all is well."""
+    """Describes each anomaly in the records of a partition to which only `writer` produced. Returns an empty list if none."""
     found = []
     if writer.fatal or writer.failures:
         found.append(f"the producer failed: {(writer.fatal + writer.failures)[:2]}")
@@ -133,16 +133,16 @@ def faults(writer, records):
         found.append(f"records that nobody sent: {sorted(phantoms)[:3]}")
     if offsets != list(range(len(offsets))):
         found.append("offsets have gaps")
-    places = dict(zip(numbers, offsets))
-    # A producer that was told of a duplicate does not know where the first one is.
-    told = {number: offset for number, offset in writer.acknowledged.items() if offset is not None and offset >= 0}
-    if moved := [number for number, offset in told.items() if places.get(number, offset) != offset]:
+    log_offsets = dict(zip(numbers, offsets))
+    # The acknowledgement of a duplicate does not give the producer the offset of the original record.
+    acked_offsets = {number: offset for number, offset in writer.acknowledged.items() if offset is not None and offset >= 0}
+    if moved := [number for number, offset in acked_offsets.items() if log_offsets.get(number, offset) != offset]:
         found.append(f"{len(moved)} records are not where the acknowledgement said, the first {moved[0]}")
     return found
 
 
 def judge(servers, writers):
-    """What is wrong with the partitions of producers that have stopped, in words."""
+    """Checks the partitions of stopped producers, and returns a description of each anomaly."""
     wrong = []
     for writer in writers:
         found = faults(writer, read(servers, writer.topic, writer.partition))

@@ -1,9 +1,10 @@
-"""Starts the image that stands in for apache/kafka as Kafka's compose examples do: each node at its own host, by variables alone.
+"""Starts the drop-in replacement for the apache/kafka image as Kafka's Compose examples do: one host per node, configured only
+through environment variables.
 
     image_nodes.py ROOT COUNT FOLDER
 
-ROOT is the unpacked image, COUNT the number of nodes; FOLDER gets their output. A topic with a replica on each node must take
-records from one node and give them from another.
+ROOT is the unpacked image, COUNT is the number of nodes, and FOLDER receives their output. Checks that a topic with a replica on
+every node can be produced to from one node and consumed from another.
 """
 import pathlib
 import subprocess
@@ -12,12 +13,12 @@ import sys
 from harness import until
 from network import Network, enter
 
-# What a container has, whatever its variables are.
+# The environment variables that every container has.
 BASE = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/home/appuser"}
 
 
 def variables(number, count):
-    """Those of Kafka's examples for one node and for three."""
+    """Returns the environment used by Kafka's single-node and three-node examples."""
     names = [f"kafka-{each}" for each in range(1, count + 1)]
     return {
         "KAFKA_NODE_ID": f"{number}",
@@ -40,7 +41,7 @@ def variables(number, count):
 
 
 class Container:
-    """A host with a /tmp of its own in the unpacked image."""
+    """A network host that runs in the unpacked image with a private /tmp."""
 
     def __init__(self, number, count, root, folder):
         self.number, self.root = number, root
@@ -62,7 +63,7 @@ class Container:
         assert done.returncode == 0, f"{words}: {done.stderr}"
         return done.stdout
 
-    def serves(self):
+    def is_ready(self):
         assert self.process.poll() is None, self.output.read_text()
         return "Transitioning from RECOVERY to RUNNING" in self.output.read_text()
 
@@ -73,7 +74,7 @@ def main():
     hosts = "".join(f"{network.address(number)} kafka-{number}\n" for number in network.hosts[1:])
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + hosts)
     nodes = [Container(number, count, root, folder) for number in network.hosts[1:]]
-    until(lambda: all(node.serves() for node in nodes))
+    until(lambda: all(node.is_ready() for node in nodes))
     for node in nodes:
         node.run("martlet", "cluster", "health", "--node")
     first, last = nodes[0], nodes[-1]
@@ -81,22 +82,22 @@ def main():
     first.run("martlet", "produce", "orders", "-b", "kafka-1:19092", input="apple\npear\n")
     said = last.run("martlet", "consume", "orders", "--offset", "start", "-e", "-f", "%s\\n", "-b", f"kafka-{count}:19092")
     assert sorted(said.split()) == ["apple", "pear"], said
-    # As health checks and init containers call Kafka's scripts.
-    tools, there = "/opt/kafka/bin/kafka-", ["--bootstrap-server", "kafka-1:19092"]
-    first.run(f"{tools}broker-api-versions.sh", *there)
+    # Call Kafka's scripts the way health checks and init containers do.
+    tools, server = "/opt/kafka/bin/kafka-", ["--bootstrap-server", "kafka-1:19092"]
+    first.run(f"{tools}broker-api-versions.sh", *server)
     for _ in range(2):
-        first.run(f"{tools}topics.sh", *there, "--create", "--if-not-exists", "--topic", "made", "--partitions", "2")
-    assert first.run(f"{tools}topics.sh", *there, "--list", "--exclude-internal").split() == ["made", "orders"]
-    first.run(f"{tools}console-producer.sh", *there, "--topic", "made", "--property", "parse.key=true", "--property",
+        first.run(f"{tools}topics.sh", *server, "--create", "--if-not-exists", "--topic", "made", "--partitions", "2")
+    assert first.run(f"{tools}topics.sh", *server, "--list", "--exclude-internal").split() == ["made", "orders"]
+    first.run(f"{tools}console-producer.sh", *server, "--topic", "made", "--property", "parse.key=true", "--property",
               "key.separator=:", input="a:plum\n")
-    said = first.run(f"{tools}console-consumer.sh", *there, "--topic", "made", "--from-beginning", "--max-messages", "1", "--group",
-                     "g")
+    said = first.run(f"{tools}console-consumer.sh", *server, "--topic", "made", "--from-beginning", "--max-messages", "1",
+                     "--group", "g")
     assert said == "plum\n"
-    assert first.run(f"{tools}consumer-groups.sh", *there, "--list").split() == ["g"]
-    assert sum(int(line.split(":")[2]) for line in first.run(f"{tools}get-offsets.sh", *there, "--topic", "made").split()) == 1
-    first.run(f"{tools}configs.sh", *there, "--alter", "--entity-type", "topics", "--entity-name", "made", "--add-config",
+    assert first.run(f"{tools}consumer-groups.sh", *server, "--list").split() == ["g"]
+    assert sum(int(line.split(":")[2]) for line in first.run(f"{tools}get-offsets.sh", *server, "--topic", "made").split()) == 1
+    first.run(f"{tools}configs.sh", *server, "--alter", "--entity-type", "topics", "--entity-name", "made", "--add-config",
               "retention.ms=3600000,max.message.bytes=2000000")
-    assert "3600000" in first.run(f"{tools}configs.sh", *there, "--describe", "--entity-type", "topics", "--entity-name", "made")
+    assert "3600000" in first.run(f"{tools}configs.sh", *server, "--describe", "--entity-type", "topics", "--entity-name", "made")
     for node in nodes:
         node.process.terminate()
     for node in nodes:

@@ -1,4 +1,4 @@
-"""An issuer of tokens (OpenID Connect) on loopback, with keys and signatures by the program openssl."""
+"""An OpenID Connect token issuer on the loopback interface. Uses the openssl command for keys and signatures."""
 import base64
 import http.server
 import json
@@ -10,7 +10,7 @@ import time
 import urllib.parse
 
 
-def letters(content: bytes) -> str:
+def base64url(content: bytes) -> str:
     return base64.urlsafe_b64encode(content).rstrip(b"=").decode()
 
 
@@ -19,18 +19,18 @@ def openssl(*words, **options) -> bytes:
 
 
 class Issuer:
-    """Serves its public keys at `keys_address`, and tokens at `token_address` to who knows the secret of a client."""
+    """Serves its public keys (JWKS) at `keys_address`, and issues tokens at `token_address` for valid client credentials."""
 
     def __init__(self, folder: pathlib.Path, clients=None, certificate=None):
-        """`certificate` is a file with that of the issuer and its key, in PEM; with it the addresses begin with https."""
+        """`certificate` is a PEM file with the issuer's certificate and private key. If it is given, the issuer uses HTTPS."""
         self.folder = folder
         self.clients = clients or {"robot": "robot-secret"}
         self.keys = {}
         self.life = 300
-        # What was asked for, and what shall fail.
+        # The paths requested so far, and whether requests should fail.
         self.asked = []
         self.is_down = False
-        # Whether names and secrets are decoded, as RFC 6749 asks for and few issuers do.
+        # Whether to URL-decode client IDs and secrets, which RFC 6749 requires but few issuers do.
         self.decodes = False
         self.add_key("first")
         issuer = self
@@ -82,21 +82,21 @@ class Issuer:
         modulus = openssl("rsa", "-in", file, "-noout", "-modulus").decode().strip().split("=")[1]
         if is_published:
             self.keys[name] = {
-                "kty": "RSA", "kid": name, "alg": "RS256", "use": "sig", "n": letters(bytes.fromhex(modulus)), "e": "AQAB"}
+                "kty": "RSA", "kid": name, "alg": "RS256", "use": "sig", "n": base64url(bytes.fromhex(modulus)), "e": "AQAB"}
 
     def token(self, user, key="first", algorithm="RS256", **claims) -> str:
-        """A token for `user`; a claim that is None is left out."""
+        """Returns a JWT for `user`. Claims set to None are omitted."""
         now = int(time.time())
         all_claims = {"sub": user, "iss": self.address, "aud": "martlet", "iat": now, "exp": now + self.life} | claims
         parts = [{"alg": algorithm, "kid": key}, {name: value for name, value in all_claims.items() if value is not None}]
-        text = ".".join(letters(json.dumps(part).encode()) for part in parts)
+        text = ".".join(base64url(json.dumps(part).encode()) for part in parts)
         if algorithm == "none":
             return text + "."
         file = self.folder / f"{key}.pem"
         if algorithm == "HS256":
-            # The public key as a password, which a careless server accepts.
+            # Algorithm confusion: use the public key as the HMAC secret, which a careless server would accept.
             secret = openssl("rsa", "-in", file, "-pubout").hex()
             signature = openssl("dgst", "-sha256", "-mac", "HMAC", "-macopt", f"hexkey:{secret}", "-binary", input=text.encode())
         else:
             signature = openssl("dgst", "-sha256", "-sign", file, input=text.encode())
-        return text + "." + letters(signature)
+        return text + "." + base64url(signature)

@@ -4,7 +4,7 @@ import base64
 import confluent_kafka
 import confluent_kafka.admin
 
-# What the node had that keeps old records and what it knew of their producers.
+# The settings of the recorded Kafka node, which retain old records and their producer state.
 SETTINGS = ["node.id=1", "log.retention.ms=-1", "log.cleaner.enable=false", "offsets.topic.num.partitions=4",
             "producer.id.expiration.ms=2147483647", "metadata.log.max.record.bytes.between.snapshots=6000"]
 
@@ -21,7 +21,7 @@ def consumer(broker, isolation):
 
 
 def read_partition(broker, isolation, topic, partition, begin):
-    """Offset to record of everything that a consumer gets until the end."""
+    """Consumes a partition from `begin` to its end, and returns a map from offset to record."""
     reader = consumer(broker, isolation)
     reader.assign([confluent_kafka.TopicPartition(topic, partition, begin)])
     records = {}

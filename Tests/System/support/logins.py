@@ -1,4 +1,4 @@
-"""Clients of every kind that log in, write records and read them back."""
+"""Helpers that authenticate with each client library, produce records and read them back."""
 import asyncio
 import dataclasses
 import subprocess
@@ -18,12 +18,12 @@ VALUES = [b"%d" % number for number in range(100)]
 
 @dataclasses.dataclass
 class Login:
-    """How a client logs in: by a name and a password, or by what `token` returns."""
+    """A client's SASL credentials: either a user name and password, or the token returned by `token`."""
     mechanism: str
     user: str = ""
     password: str = ""
     token: Callable[[], str] | None = None
-    # A file with the trusted certificates; None for a connection without TLS.
+    # The path of the trusted CA certificates, or None to connect without TLS.
     trust: str | None = None
 
     @property
@@ -31,7 +31,7 @@ class Login:
         return "SASL_SSL" if self.trust else "SASL_PLAINTEXT"
 
     def properties(self):
-        """The properties of librdkafka and of our own commands."""
+        """Returns the client properties for librdkafka and the martlet CLI."""
         found = {"security.protocol": self.protocol, "sasl.mechanism": self.mechanism}
         if self.trust:
             found["ssl.ca.location"] = self.trust
@@ -40,7 +40,7 @@ class Login:
         return found
 
     def python(self):
-        """The arguments that kafka-python and aiokafka share."""
+        """Returns the keyword arguments common to kafka-python and aiokafka."""
         found = {"security_protocol": self.protocol, "sasl_mechanism": self.mechanism}
         if self.token is None:
             found |= {"sasl_plain_username": self.user, "sasl_plain_password": self.password}
@@ -52,7 +52,7 @@ def flags(properties):
 
 
 class GuardedBroker(Broker):
-    """A broker whose second listener, `guarded`, has logins."""
+    """A broker whose second listener, at the address `guarded`, requires SASL authentication."""
 
     def __init__(self, folder, *settings):
         super().__init__(folder)
@@ -62,13 +62,13 @@ class GuardedBroker(Broker):
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT", *settings]
 
     def run(self, *words, properties=None, **options):
-        """Runs one of our commands on the listener with logins."""
+        """Runs a martlet command against the SASL listener."""
         return subprocess.run(
             [str(BINARY), *words, "-b", self.guarded, "--timeout", "5s", *flags(properties or {})], capture_output=True, timeout=60,
             **options)
 
     def metric(self, name, *labels):
-        """The sum of a metric over all labels that have these texts."""
+        """Returns the sum of a metric over the series that contain every string in `labels`."""
         done = subprocess.run(
             [str(BINARY), "cluster", "metrics", "-b", self.address], capture_output=True, text=True, check=True, timeout=60)
         found = [line for line in done.stdout.splitlines() if f" {name}" in line and all(label in line for label in labels)]
@@ -76,7 +76,7 @@ class GuardedBroker(Broker):
 
 
 def confluent(address, topic, login, own=None):
-    """`own` are further properties, in place of a token."""
+    """Runs a round trip with confluent-kafka. `own` holds extra client properties, which replace the token callback."""
     settings = {"bootstrap.servers": address} | login.properties() | (own or {})
     if login.token and own is None:
         settings["oauth_cb"] = lambda _: (login.token(), time.time() + 300)
@@ -160,6 +160,6 @@ def martlet(address, topic, login):
 
 
 def round_trips(address, login, *clients):
-    """Lets each client write and read a topic of its own."""
+    """Produces and consumes with each client, using a separate topic for each."""
     for client in clients or (confluent, kafka_python, aiokafka, kcat, martlet):
         client(address, f"{client.__name__}-{login.mechanism}", login)

@@ -1,4 +1,4 @@
-"""A proxy that passes requests on and now and then ends the connection instead of giving the answer back."""
+"""A proxy that forwards requests, and randomly closes the connection instead of forwarding a Produce response."""
 import random
 import socket
 import struct
@@ -8,7 +8,7 @@ PRODUCE = 0
 
 
 class LossyProxy:
-    """Listens on a port of its own; `target` may be changed while it runs."""
+    """Listens on an ephemeral port. `target` may be changed while the proxy is running."""
 
     def __init__(self, target: int, seed: int, loss: float):
         self.target = target
@@ -37,7 +37,7 @@ class LossyProxy:
             client.close()
             return
         produces = set()
-        threading.Thread(target=self._answers, args=(broker, client, produces), daemon=True).start()
+        threading.Thread(target=self._forward_responses, args=(broker, client, produces), daemon=True).start()
         while (frame := read_frame(client)) is not None:
             key, _, correlation = struct.unpack(">hhi", frame[4:12])
             if key == PRODUCE:
@@ -46,9 +46,9 @@ class LossyProxy:
                 broker.sendall(frame)
             except OSError:
                 break
-        hang_up(client, broker)
+        shut_down(client, broker)
 
-    def _answers(self, broker, client, produces):
+    def _forward_responses(self, broker, client, produces):
         while (frame := read_frame(broker)) is not None:
             correlation, = struct.unpack(">i", frame[4:8])
             if correlation in produces and self.chance.random() < self.loss:
@@ -58,10 +58,10 @@ class LossyProxy:
                 client.sendall(frame)
             except OSError:
                 break
-        hang_up(client, broker)
+        shut_down(client, broker)
 
 
-def hang_up(*sockets):
+def shut_down(*sockets):
     for one in sockets:
         try:
             one.shutdown(socket.SHUT_RDWR)
@@ -70,7 +70,7 @@ def hang_up(*sockets):
 
 
 def read_frame(stream):
-    """A frame with its length before it; None at the end."""
+    """Returns the next frame, including its length prefix, or None at the end of the stream."""
     head = read_exactly(stream, 4)
     body = head and read_exactly(stream, struct.unpack(">i", head)[0])
     return head + body if body is not None and head else None
@@ -80,10 +80,10 @@ def read_exactly(stream, count):
     parts = b""
     while len(parts) < count:
         try:
-            piece = stream.recv(count - len(parts))
+            chunk = stream.recv(count - len(parts))
         except OSError:
             return None
-        if not piece:
+        if not chunk:
             return None
-        parts += piece
+        parts += chunk
     return parts

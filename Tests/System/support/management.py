@@ -1,11 +1,11 @@
-"""Asks RabbitMQ's management API of a broker."""
+"""A client for the broker's RabbitMQ-compatible management API."""
 import base64
 import http.client
 import json
 
 
 def request(port, method, path, body=None, user="guest", password=None, headers=None):
-    """The status, the body as JSON, and the headers of the response. `body` is sent as it is if it is bytes."""
+    """Returns the response's status, parsed JSON body and headers. A `body` of type bytes is sent unchanged."""
     login = base64.b64encode(f"{user}:{password or user}".encode()).decode()
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=120)
     try:
@@ -19,7 +19,7 @@ def request(port, method, path, body=None, user="guest", password=None, headers=
 
 
 class Api:
-    """Calling it returns the body of a response with the status `expect`; without that, of any that is no error."""
+    """A callable client that returns the response body. The status must equal `expect`, or by default indicate success."""
 
     def __init__(self, port):
         self.port = port

@@ -1,4 +1,4 @@
-"""A control group with a limit of memory, and a broker inside it."""
+"""A cgroup with a memory limit, and a broker that runs in it."""
 import contextlib
 import os
 import pathlib
@@ -9,8 +9,8 @@ from harness import Broker, run_as_root
 ROOT = pathlib.Path("/sys/fs/cgroup")
 
 
-def own_group() -> pathlib.Path:
-    """The folder of the group that limits the memory of this process, in version 1 or 2."""
+def current_cgroup() -> pathlib.Path:
+    """Returns the directory of this process's memory cgroup (v1 or v2)."""
     for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         if "memory" in controllers.split(","):
@@ -20,8 +20,8 @@ def own_group() -> pathlib.Path:
 
 @contextlib.contextmanager
 def memory_group(limit: int):
-    """A group below that of this process. Skips the test where there can be none."""
-    own = own_group()
+    """Creates a child of this process's cgroup. Skips the test if that is not possible."""
+    own = current_cgroup()
     folder = own / f"martlet-test-{os.getpid()}"
     run_as_root("mkdir", folder)
     try:
@@ -30,7 +30,7 @@ def memory_group(limit: int):
         if not found:
             pytest.skip("the control group of the tests may not limit the memory of others (cgroup.subtree_control)")
         found[0].write_text(str(limit))
-        # Without it, version 2 kills nobody who can be swapped out.
+        # Disable swap: cgroup v2 does not OOM-kill a process that can be swapped out.
         with contextlib.suppress(OSError):
             (folder / "memory.swap.max").write_text("0")
         yield folder
@@ -39,15 +39,15 @@ def memory_group(limit: int):
 
 
 class LimitedBroker(Broker):
-    """A broker in the control group `group`."""
+    """A broker that runs in the cgroup `group`."""
 
     def __init__(self, folder, group, settings=()):
         super().__init__(folder, settings)
         self.group = group
 
     def launch(self):
-        # A child begins in the group of its parent, and reads there how much memory it has.
-        own = own_group()
+        # A child process starts in its parent's cgroup, and the broker reads its memory limit from that cgroup.
+        own = current_cgroup()
         (self.group / "cgroup.procs").write_text(str(os.getpid()))
         try:
             super().launch()

@@ -1,27 +1,27 @@
-"""A network of namespaces: a bridge, and a host with an address of its own for every node; clients are host 0, at the bridge.
+"""A virtual network: a bridge, plus a network namespace with its own address for each node. Clients are host 0, on the bridge.
 
-Directions are cut by a wrong hardware address in the sender's table of neighbours: its packets are lost without a word, as in a
-broken network, and what comes the other way is untouched. That needs nothing of the kernel but veth and bridge; a slow link
-needs the token bucket of `tc`, and one that loses packets the `statistic` of `iptables`.
+Traffic is cut in one direction by putting a wrong MAC address in the sender's neighbor table. The sender's packets are dropped
+silently, as in a real network failure, and the opposite direction is unaffected. This needs only veth and bridge support in the
+kernel. A slow link also needs the token bucket filter of `tc`, and packet loss needs the `statistic` module of `iptables`.
 """
 import os
 import subprocess
 import sys
 
-NOWHERE = "02:00:00:00:ff:ff"
+BLACKHOLE_MAC = "02:00:00:00:ff:ff"
 
 
 def enter():
-    """Begins the program anew in namespaces of its own, so that nothing of its network, mounts and processes outlives it."""
+    """Re-executes the program in new namespaces, so that its network, mounts and child processes cannot outlive it."""
     if os.getpid() == 1:
-        return  # The first process of a namespace of processes: it was begun anew already.
+        return  # This is the init process of a PID namespace, so the program has already been re-executed.
     if os.geteuid() != 0:
         sys.exit("to make network namespaces takes root")
-    apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    tried = subprocess.run([*apart, "true"], capture_output=True, text=True)
+    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    tried = subprocess.run([*unshare, "true"], capture_output=True, text=True)
     if tried.returncode != 0:
         sys.exit(f"this machine does not let us make namespaces: {tried.stderr.strip()}")
-    os.execvp(apart[0], [*apart, sys.executable, *sys.argv])
+    os.execvp(unshare[0], [*unshare, sys.executable, *sys.argv])
 
 
 def run(*words):
@@ -30,17 +30,17 @@ def run(*words):
 
 
 class Network:
-    """Hosts 0 (the clients) to `count`; made in the namespaces that `enter` began, whose end is its end."""
+    """Hosts 0 (the clients) through `count`. The network lives in the namespaces created by `enter` and is destroyed with them."""
 
     def __init__(self, count):
         self.hosts = range(count + 1)
-        # What is dropped at each host.
+        # The packet loss rule of each host.
         self.losses = {}
-        # Names of namespaces are files there; the mount is seen by nobody else.
+        # Named network namespaces are files under /run. This mount is private to our mount namespace.
         run("mount", "-t", "tmpfs", "tmpfs", "/run")
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "bridge0", "type", "bridge")
-        run("ip", "link", "set", "bridge0", "address", self.hardware(0))
+        run("ip", "link", "set", "bridge0", "address", self.mac_address(0))
         run("ip", "addr", "add", f"{self.address(0)}/24", "dev", "bridge0")
         run("ip", "link", "set", "bridge0", "up")
         for host in self.hosts[1:]:
@@ -54,7 +54,7 @@ class Network:
         run("ip", "netns", "add", f"n{host}")
         run("ip", "link", "add", f"port{host}", "type", "veth", "peer", "name", "eth0", "netns", f"n{host}")
         run("ip", "link", "set", f"port{host}", "master", "bridge0", "up")
-        run("ip", "-n", f"n{host}", "link", "set", "eth0", "address", self.hardware(host))
+        run("ip", "-n", f"n{host}", "link", "set", "eth0", "address", self.mac_address(host))
         run("ip", "-n", f"n{host}", "addr", "add", f"{self.address(host)}/24", "dev", "eth0")
         for device in ("eth0", "lo"):
             run("ip", "-n", f"n{host}", "link", "set", device, "up")
@@ -64,35 +64,35 @@ class Network:
         return f"10.77.0.{host or 100}"
 
     @staticmethod
-    def hardware(host):
+    def mac_address(host):
         return f"02:00:00:00:00:{host or 100:02x}"
 
     @staticmethod
     def at(host, *words):
-        """The command that runs another one at a host; it becomes that other one, so that its process id is known."""
+        """Returns a command that runs `words` on a host. nsenter execs the program, so the caller knows the program's PID."""
         return ["nsenter", f"--net=/run/netns/n{host}", *words]
 
-    def _neighbour(self, one, other, hardware):
+    def _set_neighbor(self, one, other, mac_address):
         place = ("ip", "-n", f"n{one}") if one else ("ip",)
-        run(*place, "neigh", "replace", self.address(other), "lladdr", hardware, "nud", "permanent",
+        run(*place, "neigh", "replace", self.address(other), "lladdr", mac_address, "nud", "permanent",
             "dev", "eth0" if one else "bridge0")
 
     def cut(self, one, other):
-        """Nothing from `one` reaches `other` any more."""
-        self._neighbour(one, other, NOWHERE)
+        """Drops all packets from `one` to `other`."""
+        self._set_neighbor(one, other, BLACKHOLE_MAC)
 
     def mend(self, one, other):
-        self._neighbour(one, other, self.hardware(other))
+        self._set_neighbor(one, other, self.mac_address(other))
 
     def unplug(self, host):
-        """The host is off from all others and from the clients."""
+        """Disconnects the host from all other hosts and from the clients."""
         run("ip", "link", "set", f"port{host}", "down")
 
     def plug(self, host):
         run("ip", "link", "set", f"port{host}", "up")
 
     def slow(self, host, kilobits):
-        """Both directions of a host get a bucket of so few bits a second, and a queue before it that drops what is too much."""
+        """Limits a host to `kilobits` per second in both directions, using a token bucket whose queue drops excess packets."""
         for place in (("tc",), ("tc", "-n", f"n{host}")):
             run(*place, "qdisc", "add", "dev", "eth0" if len(place) > 1 else f"port{host}", "root", "tbf",
                 "rate", f"{kilobits}kbit", "burst", "16k", "latency", "400ms")
@@ -102,7 +102,7 @@ class Network:
         run("tc", "-n", f"n{host}", "qdisc", "del", "dev", "eth0", "root")
 
     def lose(self, host, percent):
-        """Drops so many percent of the packets that the host gets from the others, but for those of the clients."""
+        """Drops `percent` percent of the host's inbound packets, except for packets from clients."""
         def rule(action):
             return ("nsenter", f"--net=/run/netns/n{host}", "iptables", action, "INPUT", "-i", "eth0", "!", "-s", self.address(0))
         if self.losses.get(host):

@@ -1,4 +1,4 @@
-"""A cluster of three brokers, each at a host of its own in a network of namespaces; the last has a disk of its own, too."""
+"""A three-broker cluster with a network namespace for each broker. The last broker also has its own filesystem."""
 import os
 import subprocess
 
@@ -12,13 +12,13 @@ DISK = 2 << 30
 
 
 class HostNode(Node):
-    """A node at its own address, which is a host of the network."""
+    """A node that runs on its own host of the virtual network."""
 
     def __init__(self, number, folder, cluster, network, voters, **settings):
         super().__init__(number, folder, cluster, 9092, 9093, controller_quorum_voters=voters, **SHORT_SESSION, **settings)
         self.host = network.address(number)
         self.address = f"{self.host}:9092"
-        # A follower that is cut off leaves the in-sync set while the fault lasts.
+        # Use a short lag time, so that a partitioned follower leaves the ISR before the fault ends.
         self.settings |= {
             "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.host}:9093", "replica.lag.time.max.ms": 2000}
         self.command = network.at(number, str(BINARY), "broker", *self.flags)
@@ -27,7 +27,7 @@ class HostNode(Node):
         self.process = subprocess.Popen(self.command, stderr=open(self.log, "ab"), stdin=subprocess.DEVNULL)
 
     def stop(self):
-        # It may have been started only now.
+        # A process that has only just started may not have installed its signal handlers yet.
         until(lambda: self.process.poll() is not None or takes_signals(self.process))
         self.process.terminate()
         code = self.process.wait(timeout=60)
@@ -70,14 +70,14 @@ class NetworkCluster:
         made[topic].result(timeout=30)
 
     def fill_disk(self, free):
-        """The disk shrinks to what is on it and `free` bytes; a file that fills it would take memory."""
+        """Shrinks the tmpfs to its current usage plus `free` bytes. Filling it with a file would consume memory."""
         for attempt in range(100):
-            room = os.statvfs(self.disk)
-            used = (room.f_blocks - room.f_bfree) * room.f_frsize
+            stats = os.statvfs(self.disk)
+            used = (stats.f_blocks - stats.f_bfree) * stats.f_frsize
             try:
                 return run("mount", "-o", f"remount,size={used + free}", self.disk)
             except AssertionError:
-                # More was written meanwhile than was to be free.
+                # More than `free` bytes were written since the usage was measured.
                 if attempt == 99:
                     raise
 
@@ -85,7 +85,7 @@ class NetworkCluster:
         run("mount", "-o", f"remount,size={DISK}", self.disk)
 
     def settle(self, seconds=90):
-        """Waits until nothing is wrong with the cluster."""
+        """Waits until the cluster is healthy."""
         done = subprocess.run(
             [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
             timeout=seconds + 60)

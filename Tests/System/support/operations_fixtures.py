@@ -14,7 +14,7 @@ def martlet(nodes, *words, code=0):
 
 
 def healthy(nodes):
-    """Waits until each node says so: one may know before another."""
+    """Waits until every node reports a healthy cluster, since one node's view can lag behind another's."""
     for node in nodes:
         martlet([node], "cluster", "health", "-q", "--wait", "60s")
 

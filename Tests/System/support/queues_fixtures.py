@@ -18,7 +18,7 @@ def counts(node, name="jobs"):
 
 
 def letters(node, topic):
-    """The value and the reason of each dead letter. Unlike `counts`, reading them does not wake the queue."""
+    """Returns the value and reason of each dead letter. Unlike `counts`, this does not wake up the queue."""
     found = martlet(node, "consume", topic, "--offset", "start", "-e", "-f", "%s\\t%h\\n", check=False).stdout.splitlines()
     return [(line.split("\t")[0], line.rsplit("message=", 1)[1]) for line in found]
 
@@ -41,7 +41,7 @@ def take(consumer, count, kind=AcknowledgeType.ACCEPT):
 
 
 class Working:
-    """`martlet work` on the queue `jobs`, with the lines that it has printed."""
+    """Runs `martlet work` on the `jobs` queue and collects its output lines."""
 
     def __init__(self, address, *words):
         self.process = subprocess.Popen([BINARY, "work", "queue.jobs", "-b", address, *words], stdout=subprocess.PIPE, text=True)

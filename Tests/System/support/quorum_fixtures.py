@@ -12,7 +12,7 @@ SHORT_SESSION = {"broker.session.timeout.ms": 3000}
 
 
 class Node:
-    """A node of a cluster. With a port for controllers it is one, too."""
+    """A broker in a cluster. If it is given a controller port, it is also a controller."""
 
     def __init__(self, number, folder, cluster, port, controller=None, **settings):
         self.number = number
@@ -27,7 +27,7 @@ class Node:
             "listeners": listeners, "controller.listener.names": "CONTROLLER",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
             "log.dirs": self.folder, "broker.heartbeat.interval.ms": 500,
-            # Snapshots often enough for a short test.
+            # Take metadata snapshots often enough for a short test to see some.
             "metadata.log.max.record.bytes.between.snapshots": 4000, "metadata.max.retention.ms": 1000,
             "internal.metadata.log.segment.bytes": 6000,
         } | {key.replace("_", "."): value for key, value in settings.items()}
@@ -48,9 +48,9 @@ class Node:
         return self.process is not None and self.process.poll() is None
 
     def leads(self):
-        """Whether the last that the node said of the quorum is that it leads."""
-        said = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
-        return bool(said) and "no longer" not in said[-1]
+        """Returns whether the node is the quorum leader, according to its latest log message about leadership."""
+        messages = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
+        return bool(messages) and "no longer" not in messages[-1]
 
 
 @pytest.fixture
@@ -90,7 +90,7 @@ def is_open(port):
 
 
 def live(address):
-    """The brokers that the one there names, by id; nothing while it does not answer."""
+    """Returns the live brokers, by ID, as reported by the broker at `address`. Empty if that broker does not respond."""
     try:
         return AdminClient({"bootstrap.servers": address}).list_topics(timeout=2).brokers
     except Exception:
@@ -102,6 +102,6 @@ def topics(node):
 
 
 def create(node, topic):
-    """Asks one broker alone for a topic, as a client that knows no other would."""
+    """Creates a topic with `node` as the only bootstrap server."""
     admin = AdminClient({"bootstrap.servers": node.address})
     admin.create_topics([NewTopic(topic, 1, 1)], request_timeout=60)[topic].result(timeout=90)

@@ -1,4 +1,4 @@
-"""A client that speaks the protocol by hand."""
+"""A minimal Kafka client that encodes its own requests."""
 import socket
 import struct
 
@@ -15,7 +15,7 @@ class RawClient:
         self.socket.sendall(struct.pack(">i", len(frame)) + frame)
 
     def response(self):
-        """The next response without its head; None if the connection ends."""
+        """Returns the next response without its header, or None if the connection is closed."""
         head = self.read(4)
         return self.read(struct.unpack(">i", head)[0])[4:] if head else None
 
@@ -29,12 +29,12 @@ class RawClient:
         return content
 
     def choose(self, mechanism):
-        """Begins a login. The code of the error."""
+        """Sends a SaslHandshake request and returns the error code."""
         self.request(17, 1, struct.pack(">h", len(mechanism)) + mechanism.encode())
         return struct.unpack_from(">h", self.response())[0]
 
     def show(self, message):
-        """Sends a message of a login. The code of the error, the answer, and the life of the login in milliseconds."""
+        """Sends a SaslAuthenticate request. Returns the error code, the server's SASL bytes and the session lifetime in ms."""
         self.request(36, 1, struct.pack(">i", len(message)) + message)
         response = self.response()
         code, size = struct.unpack_from(">hh", response)
@@ -43,24 +43,24 @@ class RawClient:
         return code, rest[4:4 + size], struct.unpack(">q", rest[-8:])[0]
 
     def login(self, user, password, mechanism="PLAIN"):
-        """Logs in by PLAIN. The code of the error, and the life of the login in milliseconds."""
+        """Authenticates with SASL/PLAIN. Returns the error code and the session lifetime in milliseconds."""
         if code := self.choose(mechanism):
             return code, 0
-        code, _, life = self.show(f"\0{user}\0{password}".encode())
-        return code, life
+        code, _, lifetime_ms = self.show(f"\0{user}\0{password}".encode())
+        return code, lifetime_ms
 
     def scram(self, user, password, mechanism="SCRAM-SHA-256"):
-        """The same by SCRAM."""
+        """Authenticates with SASL/SCRAM. Returns the error code and the session lifetime in milliseconds."""
         assert self.choose(mechanism) == 0
         client = ScramClient(user, password, mechanism)
-        code, answer, _ = self.show(client.first_message())
+        code, challenge, _ = self.show(client.first_message())
         assert code == 0
-        client.process_server_first_message(answer)
-        code, _, life = self.show(client.final_message())
-        return code, life
+        client.process_server_first_message(challenge)
+        code, _, lifetime_ms = self.show(client.final_message())
+        return code, lifetime_ms
 
     def metadata(self):
-        """Whether a request for metadata gets a response."""
+        """Returns whether the broker responds to a Metadata request."""
         try:
             self.request(3, 1, struct.pack(">i", 0))
             return self.response() is not None

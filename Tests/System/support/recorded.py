@@ -1,4 +1,4 @@
-"""The recorded data of a real Apache Kafka, unpacked; Tests/Support/RecordedData/README.md lists the files."""
+"""Unpacks data recorded from a real Apache Kafka. Tests/Support/RecordedData/README.md lists the files."""
 import pathlib
 import subprocess
 
@@ -8,7 +8,7 @@ subprocess.run([ROOT / "Tests/Support/RecordedData/unpack"], check=True)
 
 
 def unpack(archive: str, folder: pathlib.Path) -> pathlib.Path:
-    """Unpacks an archive, such as `data-clean`, below `folder`. Returns the path of the one folder in it."""
+    """Extracts an archive, such as `data-clean`, into `folder`. Returns the path of its single top-level directory."""
     before = set(folder.iterdir())
     subprocess.run(["tar", "-xf", FOLDER / f"{archive}.tar", "-C", folder], check=True)
     return (set(folder.iterdir()) - before).pop()

@@ -13,17 +13,17 @@ def addresses(nodes):
 
 
 def described(nodes, topic):
-    """The partitions of a topic by number, as any living node says."""
-    def ask():
+    """Returns a topic's partition metadata by partition index, as reported by any live node."""
+    def fetch_metadata():
         try:
             return AdminClient({"bootstrap.servers": addresses(nodes)}).list_topics(topic, timeout=5).topics
         except KafkaException:
             return None
-    return until(ask, 60, "no node answers")[topic].partitions
+    return until(fetch_metadata, 60, "no node answers")[topic].partitions
 
 
 def make(nodes, topic, partitions=1, factor=3, **settings):
-    """A topic that each of the nodes knows: clients ask any of them."""
+    """Creates a topic and waits until every node knows it, because clients may query any node."""
     config = {key.replace("_", "."): value for key, value in settings.items()}
     admin = AdminClient({"bootstrap.servers": addresses(nodes)})
     admin.create_topics(
@@ -32,7 +32,7 @@ def make(nodes, topic, partitions=1, factor=3, **settings):
 
 
 def produce(nodes, topic, values, partition=-1):
-    """Sends with acks=all; answers what was acknowledged."""
+    """Produces with acks=all and returns the acknowledged values."""
     acknowledged, failed = [], []
     producer = Producer({
         "bootstrap.servers": addresses(nodes), "acks": "all", "enable.idempotence": True, "linger.ms": 1,
@@ -48,7 +48,7 @@ def produce(nodes, topic, values, partition=-1):
 
 
 def passes(error):
-    """Whether the client may see it while a group changes its coordinator; it calls few of these retriable."""
+    """Returns whether an error is expected during a group coordinator change. librdkafka marks few of these as retriable."""
     return error.retriable() or error.code() in {
         KafkaError._WAIT_COORD, KafkaError._TRANSPORT, KafkaError._TIMED_OUT, KafkaError.REQUEST_TIMED_OUT,
         KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS}

@@ -8,7 +8,7 @@ PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_a
 
 
 class Guarded(GuardedBroker):
-    """Takes passwords."""
+    """A broker that accepts password authentication (PLAIN and SCRAM)."""
 
     def __init__(self, folder, *settings):
         super().__init__(

@@ -3,7 +3,7 @@ import socket
 
 
 class ServiceManager:
-    """The socket of systemd, by its path or by a name of the abstract namespace."""
+    """A mock systemd notification socket, bound to a path or to a name in the abstract namespace."""
 
     def __init__(self, address):
         self.address = address
@@ -12,7 +12,7 @@ class ServiceManager:
         self.socket.settimeout(60)
 
     def until(self, line):
-        """All lines up to the first message with this one."""
+        """Receives notifications until one contains `line`, and returns all lines received."""
         found = []
         while line not in found:
             found += self.socket.recv(4096).decode().split("\n")

@@ -1,10 +1,10 @@
-"""What the tests of share groups have in common. Run as a program it is a worker that takes records and never acknowledges them."""
+"""Helpers for share group tests. When run as a script, this is a consumer that acquires records and never acknowledges them."""
 import subprocess
 import sys
 
 from confluent_kafka import Producer, ShareConsumer
 
-# Members learn of their partitions at once, and locks are short.
+# Members receive their assignments immediately, and acquisition locks can be short.
 SETTINGS = [
     "group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=200", "group.share.assignment.interval.ms=0",
     "group.share.min.record.lock.duration.ms=1000",
@@ -15,7 +15,7 @@ NO_TIMEOUTS = [
 
 
 def martlet(broker, *words, check=True, input=None):
-    """Runs a command with a broker."""
+    """Runs a martlet command against a broker."""
     from harness import BINARY
     done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, text=True, timeout=120, input=input)
     assert done.returncode == 0 or not check, done.stdout + done.stderr
@@ -23,7 +23,7 @@ def martlet(broker, *words, check=True, input=None):
 
 
 def produce(address, topic, count, per_batch=10, **fields):
-    """Sends the numbers from 0 on, in small batches: a broker gives out whole ones."""
+    """Produces consecutive numbers from 0. Batches are small because the broker delivers whole batches to share consumers."""
     errors = []
     producer = Producer({"bootstrap.servers": address, "batch.num.messages": per_batch, "linger.ms": 5})
     for number in range(count):

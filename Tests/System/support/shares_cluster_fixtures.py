@@ -4,6 +4,6 @@ from harness import until
 
 
 def leader(cluster, topic):
-    """The node that leads the only partition of a topic."""
+    """Returns the leader of a single-partition topic."""
     admin = AdminClient({"bootstrap.servers": cluster.servers, "log_level": 0})
     return cluster.nodes[until(lambda: admin.list_topics(topic, timeout=60).topics[topic].partitions.get(0)).leader - 1]

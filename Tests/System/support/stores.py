@@ -1,4 +1,4 @@
-"""Object stores on loopback: SeaweedFS and MinIO where they are installed, and one in this process that fails on demand."""
+"""Object stores on the loopback interface: SeaweedFS and MinIO if installed, and an in-process mock with fault injection."""
 import base64
 import collections
 import datetime
@@ -24,7 +24,7 @@ PROGRAMS = {"seaweedfs": "weed", "minio": "minio"}
 
 
 def signature(secret, method, target, headers, names, scope):
-    """Signature Version 4. `headers` has its names in lower case."""
+    """Computes an AWS Signature Version 4. The names in `headers` must be lowercase."""
     path, _, query = target.partition("?")
     pairs = sorted((name, urllib.parse.quote(value, safe="")) for name,
                    value in urllib.parse.parse_qsl(query, keep_blank_values=True))
@@ -38,7 +38,7 @@ def signature(secret, method, target, headers, names, scope):
 
 
 class Store:
-    """What tests do with any store."""
+    """Operations common to all test object stores."""
 
     port = 0
     scheme = "http"
@@ -66,7 +66,7 @@ class Store:
             connection.close()
 
     def names(self, part=""):
-        """The names that have `part`."""
+        """Returns the object keys that contain `part`."""
         found = []
         while True:
             after = f"&start-after={urllib.parse.quote(found[-1], safe='')}" if found else ""
@@ -99,19 +99,19 @@ class RealStore(Store):
                                         stdout=open(folder / "log", "wb"),
                                         stderr=subprocess.STDOUT)
 
-        def serves():
+        def is_ready():
             assert self.process.poll() is None, (folder / "log").read_text()
             time.sleep(0.1)
             return self.ask("PUT", f"/{BUCKET}")[0] in (200, 409)
         try:
-            until(serves, 180, f"{kind} does not serve")
+            until(is_ready, 180, f"{kind} does not serve")
         except BaseException:
             self.close()
             raise
 
     @staticmethod
     def program(kind):
-        """None if it is not installed."""
+        """Returns the path of the store's executable, or None if it is not installed."""
         return shutil.which(PROGRAMS[kind], path=f"{ROOT}/.venv/stores/bin:{os.environ['PATH']}")
 
     def close(self):
@@ -120,13 +120,17 @@ class RealStore(Store):
 
 
 class FaultyStore(Store):
-    """Checks signatures and digests as S3 does. `fault` gets method and name, and may return a status with its code, or `drop`."""
+    """A mock store that verifies signatures and digests as S3 does.
+
+    `fault` is called with the HTTP method and the object key. It may return a (status, error code) pair, or "drop" to close the
+    connection.
+    """
 
     def __init__(self, certificate=None):
         self.objects, self.secrets, self.tokens = {}, {KEY: SECRET}, {}
         self.fault = lambda method, name: None
         self.clock = 0
-        # Then each list begins with an empty page.
+        # If true, every listing starts with an empty page.
         self.has_versions = False
         # The response to conditional writes, if the store rejects them all.
         self.conditional_error = None
@@ -186,7 +190,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if page := self.store.pages.get(path):
             answer = page(self.headers, body)
         else:
-            answer = self.store.fault(self.command, name) or self.refusal(path, body)
+            answer = self.store.fault(self.command, name) or self.validation_error(path, body)
         if answer == "drop" or len(body) < size:
             self.close_connection = True
             return
@@ -204,7 +208,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
-    def refusal(self, path, body):
+    def validation_error(self, path, body):
         headers = {name.lower(): value for name, value in self.headers.items()}
         key, scope, names, signed = re.fullmatch(
             r"AWS4-HMAC-SHA256 Credential=(.*?)/(.*), SignedHeaders=(.*), Signature=(.*)", headers["authorization"]).groups()
@@ -254,6 +258,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
             entries = [f"<CommonPrefixes><Prefix>{folder}/</Prefix></CommonPrefixes>" for folder in folders]
         else:
             entries = [f"<Contents><Key>{name}</Key><Size>{len(self.store.objects[name])}</Size></Contents>" for name in names]
-        # Short pages, so that every list has several.
+        # Use short pages, so that listings are paginated.
         more = str(len(entries) > 10).lower()
         return f"<ListBucketResult><IsTruncated>{more}</IsTruncated>{''.join(entries[:10])}</ListBucketResult>".encode()

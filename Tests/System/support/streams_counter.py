@@ -1,10 +1,10 @@
-"""Counts the words of the topic `words` as Kafka Streams does with exactly_once_v2, until it is killed. The tasks of subtopology
-0 send each word to its partition of a repartition topic. Those of subtopology 1 count, and keep the counts in a changelog, from
-which they and their standbys restore them. Records and offsets are written in one transaction, in the epoch of the member.
+"""Counts the words in the `words` topic until killed, as Kafka Streams does with exactly_once_v2.
 
     streams_counter.py SERVERS GROUP
 
-It prints its tasks when they change.
+The tasks of subtopology 0 send each word to its partition of a repartition topic. The tasks of subtopology 1 count the words and
+write the counts to a changelog, from which active and standby tasks restore their state. Records and offsets are written in one
+transaction, with the current member epoch. The task assignment is printed whenever it changes.
 """
 import collections
 import json
@@ -18,7 +18,7 @@ from streams_member import FENCED_EPOCH, UNKNOWN_MEMBER, StreamsMember, word_cou
 
 
 class Store:
-    """The counts of one task, as far as its changelog has been read."""
+    """One task's word counts, and the changelog offset up to which they have been restored."""
 
     def __init__(self):
         self.counts, self.offset = collections.Counter(), 0
@@ -31,10 +31,10 @@ class Counter:
         self.changelog = f"{group}-changelog"
         self.settings = {"bootstrap.servers": servers, "log_level": 0, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200}
         self.stores, self.opened = {}, set()
-        self.begin()
+        self.reset()
 
-    def begin(self):
-        """Makes new clients, and closes all tasks: they go on from what is committed."""
+    def reset(self):
+        """Creates new clients and closes all tasks, so that they resume from their committed offsets."""
         reading = self.settings | {
             "group.id": self.member.group, "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50,
             "isolation.level": "read_committed", "fetch.error.backoff.ms": 50}
@@ -50,21 +50,23 @@ class Counter:
         partitions = [partition for name, partition in member.active | member.standby if name == "1"]
         self.stores = {partition: self.stores.get(partition) or Store() for partition in partitions}
         wanted = [TopicPartition(self.inputs[name], partition) for name, partition in member.active]
-        # The offsets come when no transaction of a former owner is open. Only then is the end of the changelog known.
+        # This blocks until no previous owner has an open transaction. Only then is the end of the changelog known.
         offsets = self.consumer.committed(wanted, 5) if wanted else []
         if any(found.error for found in offsets):
             raise TimeoutError("the offsets are not known")
         for partition, store in self.stores.items():
-            self.restore(partition, store, sum(self.counted(found) for found in offsets if found.partition == partition))
+            self.restore(partition, store, sum(self.committed_count(found) for found in offsets if found.partition == partition))
         self.consumer.assign([TopicPartition(found.topic, found.partition, max(found.offset, 0)) for found in offsets])
         self.opened = {("active", task) for task in member.active} | {("standby", task) for task in member.standby}
 
-    def counted(self, offset):
-        """The number of words that an offset of the repartition topic has as its text."""
+    def committed_count(self, offset):
+        """Returns the word count stored in the metadata of a committed repartition topic offset."""
         return int(offset.metadata) if offset.topic != "words" and offset.metadata else 0
 
     def restore(self, partition, store, total):
-        """Reads the changelog to its end, and on until it has the words that were committed: its marker may come later."""
+        """Reads the changelog to its end, and keeps reading until the store has all `total` committed words, because the
+        changelog's commit marker may be written later.
+        """
         self.restorer.assign([TopicPartition(self.changelog, partition, store.offset)])
         is_at_end = False
         while not is_at_end or store.counts.total() < total:
@@ -98,7 +100,7 @@ class Counter:
             store.counts = counts[partition]
 
     def group_metadata(self):
-        """Group, member and epoch in the form of librdkafka."""
+        """Returns the group ID, member ID and member epoch in librdkafka's serialized format."""
         return b"CGMDv2:" + struct.pack("=i", self.member.epoch) + f"{self.member.group}\0{self.member.id}\0\1".encode()
 
     def run(self):
@@ -115,7 +117,7 @@ class Counter:
                 self.process()
             except (KafkaException, TimeoutError) as error:
                 print(error, file=sys.stderr, flush=True)
-                self.begin()
+                self.reset()
 
 
 Counter(*sys.argv[1:]).run()

@@ -1,4 +1,4 @@
-"""A member of a streams group (KIP-1071) that speaks the protocol by hand: no library for Python has it."""
+"""A streams group member (KIP-1071) that encodes its own requests, because no Python library supports the protocol."""
 import struct
 import uuid
 
@@ -21,7 +21,7 @@ def array(items, encode=text):
 
 
 def subtopology(name, sources=(), sinks=(), repartitions=(), changelogs=(), replicas=-1):
-    """A part of a topology, encoded. All its sources are joined."""
+    """Encodes a subtopology whose source topics are all copartitioned."""
     def internal(policy):
         setting = text("cleanup.policy") + text(policy) + b"\0"
         return lambda topic: text(topic) + struct.pack(">ih", 0, replicas) + array([setting], bytes) + b"\0"
@@ -32,7 +32,7 @@ def subtopology(name, sources=(), sinks=(), repartitions=(), changelogs=(), repl
 
 
 def word_count(group, replicas=-1):
-    """The topology that counts the words of the topic `words`."""
+    """Returns a topology that counts the words in the `words` topic."""
     return [subtopology("0", sources=["words"], sinks=[f"{group}-repartition"]),
             subtopology("1", repartitions=[f"{group}-repartition"], changelogs=[f"{group}-changelog"], replicas=replicas)]
 
@@ -57,7 +57,7 @@ class Reader:
         return self.take(size - 1).decode() if size else None
 
     def structs(self, read):
-        """A list of structs without tagged fields; None if it is null."""
+        """Reads an array of structs that have no tagged fields. Returns None for a null array."""
         count = self.varint()
         return [(read(), self.varint())[0] for _ in range(count - 1)] if count else None
 
@@ -67,8 +67,9 @@ class Reader:
 
 
 class StreamsMember:
-    """`active` and `standby` are the tasks that it was last told, as pairs of subtopology and partition. It reports them with
-    its next heartbeat: by then its program must have closed all others."""
+    """`active` and `standby` are the most recently assigned tasks, as (subtopology, partition) pairs. The next heartbeat reports
+    them as owned, so the application must have closed all other tasks by then.
+    """
 
     def __init__(self, servers, group, topology, login=None):
         self.servers, self.group, self.topology, self.login = servers.split(","), group, topology, login
@@ -96,18 +97,18 @@ class StreamsMember:
         return self.connect(f"{host}:{port}")
 
     def request(self, epoch):
-        def listed(tasks):
+        def encode_tasks(tasks):
             def part(name):
                 return text(name) + array(sorted(p for n, p in tasks if n == name), struct.Struct(">i").pack) + b"\0"
             return array(sorted({name for name, _ in tasks}), part)
 
         topology = b"\1" + struct.pack(">i", 0) + array(self.topology, bytes) + b"\0" if epoch == 0 else b"\xff"
         return (text(self.group) + text(self.id) + struct.pack(">ii", epoch, 0) + text(None) + text(None)
-                + struct.pack(">i", 300_000) + topology + listed(self.active) + listed(self.standby) + array([])
+                + struct.pack(">i", 300_000) + topology + encode_tasks(self.active) + encode_tasks(self.standby) + array([])
                 + text(self.process) + b"\xff" + array(None) * 3 + b"\0")
 
     def beat(self, epoch=None):
-        """Sends a heartbeat. Returns the code of the response; None if no coordinator has responded."""
+        """Sends a heartbeat and returns the error code, or None if no coordinator responded."""
         try:
             self.coordinator = self.coordinator or self.find_coordinator()
             reader = self.ask(self.coordinator, 88, 1, self.request(self.epoch if epoch is None else epoch))

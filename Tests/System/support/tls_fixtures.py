@@ -13,7 +13,7 @@ def openssl(folder, *words):
 
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory):
-    """An authority, and certificates of a broker and of a client, each as PEM and PKCS#12."""
+    """A directory with a test CA, and with broker and client certificates in both PEM and PKCS#12 format."""
     folder = tmp_path_factory.mktemp("certificates")
     openssl(folder, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
             "-out", "ca.pem")
@@ -28,8 +28,8 @@ def certificates(tmp_path_factory):
     return folder
 
 
-class Secured(Broker):
-    """A broker whose second listener, `secure`, has TLS."""
+class TlsBroker(Broker):
+    """A broker whose second listener, at the address `secure`, uses TLS."""
 
     def __init__(self, folder, certificates, *settings):
         super().__init__(folder)
@@ -51,7 +51,7 @@ def make_secured(tmp_path, certificates):
     made = []
 
     def make(*settings):
-        made.append(Secured(tmp_path / f"data{len(made)}", certificates, *settings))
+        made.append(TlsBroker(tmp_path / f"data{len(made)}", certificates, *settings))
         return made[-1].start()
 
     yield make
@@ -62,7 +62,7 @@ def make_secured(tmp_path, certificates):
 
 @pytest.fixture
 def starts(tmp_path, certificates):
-    """Starts a broker with a listener with TLS, and these settings; returns what it says if it cannot."""
+    """A function that starts a broker with a TLS listener and the given settings. It returns "started", or stderr on failure."""
     def start(*settings):
         words = [flag for setting in settings for flag in ("--set", setting)]
         process = subprocess.Popen(

@@ -7,7 +7,7 @@ from harness import BINARY, ROOT
 
 MEMBERS = "until [ $(martlet group members workers --no-headers 2>/dev/null | grep -c jobs:) = {} ]; do sleep 0.2; done"
 RECORDS = "until [ $(cat one.txt two.txt | sort -nu | wc -l) = 2000 ]; do sleep 0.2; done"
-# What a script must wait for before these lines of the tour, and a person does not notice.
+# Waits to insert before these lines of the tour. A person typing the commands is slow enough not to need them.
 WAITS = {
     "martlet group members workers": MEMBERS.format(2),
     "seq 1001 2000 | martlet produce jobs": MEMBERS.format(1),
@@ -17,8 +17,10 @@ WAITS = {
 
 
 def commands(kind, brokers, page="README.md", before="", after="", first=()):
-    """The commands of a page's blocks `kind`, between `before` and `after`, for other brokers. `first` has what comes before single
-    lines."""
+    """Builds a script from a page's code blocks tagged `kind`, with `brokers` substituted for the documented addresses.
+
+    `before` and `after` are prepended and appended. `first` maps individual lines to commands to run before them.
+    """
     blocks = re.findall(rf"```sh {kind}\n(.*?)```", (ROOT / page).read_text(), re.S)
     assert blocks, f"{page} has a {kind}"
     script = "\n".join([before, *blocks, after])
@@ -31,7 +33,7 @@ def commands(kind, brokers, page="README.md", before="", after="", first=()):
 
 
 def run(kind, tmp_path, brokers, cwd, page="README.md", before="", after="", first=()):
-    """Runs the commands of a page in one shell, see `commands`."""
+    """Runs a documentation page's commands in a single shell; see `commands`."""
     script = commands(kind, brokers, page, before, after, first)
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/martlet").symlink_to(BINARY)

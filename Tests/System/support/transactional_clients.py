@@ -1,4 +1,4 @@
-"""Transactional producers of the three Python clients, behind the same few calls."""
+"""A common interface to the transactional producers of the three Python clients."""
 import asyncio
 import threading
 
@@ -19,7 +19,7 @@ class Confluent:
         self.producer.begin_transaction()
 
     def send(self, topic, value, partition=0):
-        """The record is stored when this returns."""
+        """Sends a record and waits until the broker has stored it."""
         self.producer.produce(topic, value, partition=partition)
         self.producer.flush(30)
 

@@ -1,4 +1,4 @@
-"""Copies the topic `in` to `out` in transactions, until it is killed: each batch of records with its offsets, or nothing of it.
+"""Copies the topic `in` to `out` until killed. Each batch of records and its consumer offsets are committed in one transaction.
 
     transactional_copier.py ADDRESS TRANSACTIONAL-ID
 """
@@ -30,7 +30,7 @@ def main(address, name):
             if not error.args[0].txn_requires_abort():
                 raise
             producer.abort_transaction()
-            # The position goes back to what is committed.
+            # Rewind to the committed offsets.
             for partition in consumer.committed(consumer.assignment()):
                 consumer.seek(confluent_kafka.TopicPartition(
                     partition.topic, partition.partition, partition.offset if partition.offset >= 0 else 0))

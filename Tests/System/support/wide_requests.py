@@ -1,4 +1,4 @@
-"""Requests with many parts, made from the schemas in Protocol: each array of a request gets many elements in turn."""
+"""Generates large requests from the schemas in Protocol/, filling one array of a request at a time with many elements."""
 import dataclasses
 import re
 import struct
@@ -11,7 +11,7 @@ NUMBERS = {
 VERSIONS = re.compile(r"(\d+)(\+|-\d+)?")
 
 
-def has(versions, version):
+def includes_version(versions, version):
     low, rest = VERSIONS.fullmatch(versions).groups()
     return int(low) <= version and (rest == "+" or version <= int(rest[1:] if rest else low))
 
@@ -35,7 +35,7 @@ class Field:
 
 @dataclasses.dataclass
 class Schema:
-    """A request. `structs` has the fields of each struct, and its own under its name."""
+    """A request schema. `structs` maps each struct name, and the request's own name, to its fields."""
     name: str
     key: int
     flexible: str | None
@@ -43,7 +43,7 @@ class Schema:
 
 
 def schemas():
-    """All requests, by key."""
+    """Returns all request schemas by API key."""
     found = {}
     for file in (ROOT / "Protocol").glob("*/*.schema"):
         structs, open_structs = {}, []
@@ -70,21 +70,23 @@ def variable(number):
 
 
 class WideRequest:
-    """Encodes a request whose array at `path` has `count` elements, and all others one. The elements are named n1, n2 and so on,
-    and all else n0."""
+    """Encodes a request in which the array at `path` has `count` elements and every other array has one. Strings in those elements
+    are n1, n2 and so on; all other strings are n0.
+    """
 
     def __init__(self, schema, version, path="", count=1):
         self.schema, self.version, self.path, self.count = schema, version, path, count
         self.name = schema.name.removesuffix("Request")
-        self.is_flexible = schema.flexible is not None and has(schema.flexible, version)
-        # The elements of all its arrays, after `encode`.
+        self.is_flexible = schema.flexible is not None and includes_version(schema.flexible, version)
+        # The total number of array elements, set by `encode`.
         self.parts = 0
 
     def fields(self, kind):
-        return [field for field in self.schema.structs.get(kind, []) if has(field.versions, self.version) and not field.is_tagged]
+        return [field for field in self.schema.structs.get(kind, [])
+                if includes_version(field.versions, self.version) and not field.is_tagged]
 
     def arrays(self, kind=None, path=""):
-        """The paths of all arrays."""
+        """Yields the path of every array in the request."""
         for field in self.fields(kind or self.schema.name):
             if field.is_array:
                 yield f"{path}.{field.name}"
@@ -101,7 +103,7 @@ class WideRequest:
 
     def field(self, field, number, path):
         if not field.is_array:
-            is_optional = field.kind in self.schema.structs and field.nullable and has(field.nullable, self.version)
+            is_optional = field.kind in self.schema.structs and field.nullable and includes_version(field.nullable, self.version)
             return (b"\1" if is_optional else b"") + self.value(field, number, path)
         numbers = range(1, self.count + 1) if path == self.path else [number]
         self.parts += len(numbers)
