@@ -239,7 +239,7 @@ def test_stale_reset_preview_does_not_rewind_the_group(shop):
     assert "the group had read further meanwhile" in ask(port(shop), "/console/group?name=billing&moved=0&passed=1")[2].decode()
 
 
-def test_transaction_marker_does_not_count_as_lag(shop):
+def test_group_page_does_not_count_a_transaction_marker_as_lag(shop):
     run(shop, "topic", "create", "paid")
     run(shop, "produce", "paid", "--transactional-id", "shop", input="1\n2\n")
     run(shop, "group", "reset", "auditors", "paid", "--to-offset", "2", "--execute")

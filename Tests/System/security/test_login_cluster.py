@@ -149,8 +149,8 @@ def test_password_rotation_while_a_client_is_producing(cluster):
 
     def wait_for_reauthentications(count):
         """Waits until the client has reauthenticated `count` times and more of its records have been delivered."""
-        before, logins = len(delivered), cluster.metric("martlet_logins_total", login.mechanism, "accepted")
-        until(lambda: cluster.metric("martlet_logins_total", login.mechanism, "accepted") >= logins + count)
+        before, accepted = len(delivered), cluster.metric("martlet_logins_total", login.mechanism, "accepted")
+        until(lambda: cluster.metric("martlet_logins_total", login.mechanism, "accepted") >= accepted + count)
         until(lambda: len(delivered) > before + 100 or problems)
 
     thread = threading.Thread(target=work)
