@@ -1,6 +1,7 @@
-# Martlet's commands. `make` lists them.
+# Run `make` to list the targets.
 #
-# Python programs (clients of other makers, for the compatibility tests) live in .venv, made by `make install`. `make run` does without.
+# `make install` creates .venv with the third-party Python clients for the compatibility tests. `make run` does not need
+# it.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -9,12 +10,12 @@ export PATH := $(CURDIR)/.venv/bin:$(PATH)
 
 BINARY := .build/release/martlet
 SEEDS ?= 1000
-# The first seed of `make simulate`; another each time, and printed.
+# The first seed for `make simulate`. It is random by default, and is printed.
 SEED ?= $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 FUZZ_SECONDS ?= 60
 
 .PHONY: help
-help: ## List the commands
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: install
@@ -31,11 +32,11 @@ toolchain:
 	@Tools/scripts/toolchain
 
 .PHONY: build
-build: toolchain ## Build the production program: .build/release/martlet
+build: toolchain ## Build the release binary, .build/release/martlet
 	@Tools/scripts/build release --product martlet
 
 .PHONY: package
-package: toolchain ## Build the Debian package, and an archive for other systems, in .build/package
+package: toolchain ## Build the Debian package and a portable tarball in .build/package
 	@Tools/scripts/install package
 	@SHARED_LIBRARIES=1 Tools/scripts/build release --product martlet
 	@install -D $(BINARY) .build/package/shared
@@ -65,11 +66,11 @@ t: toolchain ## Run ONLY=name on the debug build: one Swift suite, Python test f
 	@Tools/scripts/test-one "$${ONLY:-}"
 
 .PHONY: test
-test: toolchain ## Run the unit tests, a few seeds of each simulation, and the client tests, on the build of `make run`
+test: toolchain ## Run the unit tests, a few seeds of each simulation, and the client tests on the quick build
 	@Tools/scripts/test standard
 
 .PHONY: test-release
-test-release: toolchain ## Build the production program and test its packages, console, costs and fault tolerance
+test-release: toolchain ## Build the release binary and test its packages, console, resource usage and fault tolerance
 	@Tools/scripts/test release
 
 .PHONY: check
@@ -80,20 +81,20 @@ check: toolchain ## Run both test levels at full size, then the long simulations
 	@Tools/scripts/long-tests
 
 .PHONY: lint
-lint: toolchain ## Check the style of Swift, Python and shell code, and the types of the Python tools
+lint: toolchain ## Lint the Swift, Python and shell code, and type-check the Python tools
 	@Tools/scripts/install lint
 	@Tools/scripts/lint
 
 .PHONY: mutants
-mutants: ## Take each rule of Tests/Simulation/Mutations away and expect a failing seed
+mutants: ## Run the mutation tests: each patch in Tests/Simulation/Mutations must make a seed fail
 	@Tools/scripts/mutants
 
 .PHONY: bench
-bench: ## Measure the broker beside a floor program in C, or only the part PART=name, of at most five minutes
+bench: ## Benchmark the broker against a C baseline; PART=name runs one benchmark (up to five minutes)
 	@Tools/scripts/bench $(PART)
 
 .PHONY: simulate
-simulate: install-libraries ## Run SEEDS simulated worlds from SEED on, ONLY=kind those of one kind; TRACE=1 prints every event
+simulate: install-libraries ## Simulate SEEDS seeds starting at SEED; ONLY=name selects a scenario, TRACE=1 prints every event
 	@Tools/scripts/build release --product simulate
 	@stdbuf -oL .build/release/simulate --seeds $(SEEDS) --from $(SEED) --rate --revision "$$(git describe --always --dirty 2>/dev/null || echo unknown)" $(if $(TRACE),--trace) $(if $(ONLY),--only $(ONLY))
 

@@ -1,77 +1,78 @@
-// The console works without this script: it only saves clicks.
+// Progressive enhancement: the console also works without this script.
 "use strict";
 
-// Continues a search until its page is left or it has enough results. The newest results stay on top, whichever part they come
-// from.
-async function searchOn(found) {
-  const leaving = new AbortController();
-  addEventListener("pagehide", () => leaving.abort());
+// Fetches more search results until there are enough or the user leaves the page. Rows from all responses are merged
+// newest first.
+async function continueSearch(results) {
+  const controller = new AbortController();
+  addEventListener("pagehide", () => controller.abort());
   for (;;) {
-    const progress = found.querySelector(".progress[data-goes-on]");
+    const progress = results.querySelector(".progress[data-goes-on]");
     if (!progress) return;
-    let part;
+    let chunk;
     try {
-      const response = await fetch(progress.dataset.next + "&part=1", { signal: leaving.signal });
+      const response = await fetch(progress.dataset.next + "&part=1", { signal: controller.signal });
       if (!response.ok) return;
-      part = new DOMParser().parseFromString(await response.text(), "text/html");
+      chunk = new DOMParser().parseFromString(await response.text(), "text/html");
     } catch {
       return;
     }
-    addPart(found, part);
+    mergeResults(results, chunk);
   }
 }
 
-function addPart(found, part) {
-  const next = part.querySelector(".progress");
+function mergeResults(results, chunk) {
+  const next = chunk.querySelector(".progress");
   if (!next) return location.reload();
-  found.querySelector(".progress").replaceWith(next);
-  const table = part.querySelector("table");
+  results.querySelector(".progress").replaceWith(next);
+  const table = chunk.querySelector("table");
   if (!table) {
-    if (!next.hasAttribute("data-goes-on") && !found.querySelector("table")) {
-      const empty = found.querySelector(".empty");
+    if (!next.hasAttribute("data-goes-on") && !results.querySelector("table")) {
+      const empty = results.querySelector(".empty");
       if (empty) empty.textContent = "Nothing found.";
     }
     return;
   }
-  showTimes(part);
-  const body = found.querySelector("tbody");
+  showTimes(chunk);
+  const body = results.querySelector("tbody");
   if (!body) {
-    found.querySelector(".empty")?.remove();
-    found.append(part.querySelector(".scroll"));
+    results.querySelector(".empty")?.remove();
+    results.append(chunk.querySelector(".scroll"));
     return;
   }
   const time = (row) => row.querySelector("time")?.dateTime ?? "";
   for (const row of table.tBodies[0].rows) {
-    let place = body.lastElementChild;
-    while (place && time(place) < time(row)) place = place.previousElementSibling;
-    if (place) place.after(row.cloneNode(true));
+    let previous = body.lastElementChild;
+    while (previous && time(previous) < time(row)) previous = previous.previousElementSibling;
+    if (previous) previous.after(row.cloneNode(true));
     else body.prepend(row.cloneNode(true));
   }
 }
 
-// Older results come into the page that is there. It stays as it is then, though others come every few seconds.
+// Loads older results into the current page, and disables auto-refresh so that they are not replaced a few seconds
+// later.
 addEventListener("click", (event) => {
   const more = event.target.closest("[data-search] .progress a");
   if (!more) return;
   event.preventDefault();
   more.closest("main").removeAttribute("data-live");
   more.closest(".progress").toggleAttribute("data-goes-on", true);
-  searchOn(more.closest("[data-search]"));
+  continueSearch(more.closest("[data-search]"));
 });
 
-function localText(time) {
+function formatLocalTime(time) {
   const date = new Date(time.dateTime);
   if (Number.isNaN(date.valueOf())) return time.dataset.utc;
   const text = new Date(date - date.getTimezoneOffset() * 60000).toISOString().replace("T", " ").replace("Z", "");
   return text + (time.dataset.utc.endsWith("UTC") ? " local" : "");
 }
 
-// Times are in UTC, or in the zone of the browser.
+// Shows timestamps in UTC or in the browser's time zone.
 function showTimes(root) {
   const isLocal = localStorage.getItem("times") === "local";
   for (const time of root.querySelectorAll("time")) {
     time.dataset.utc ??= time.textContent;
-    time.textContent = isLocal ? localText(time) : time.dataset.utc;
+    time.textContent = isLocal ? formatLocalTime(time) : time.dataset.utc;
   }
   const [from, to] = isLocal ? ["(UTC)", "(local)"] : ["(local)", "(UTC)"];
   for (const title of root.querySelectorAll("th")) {
@@ -80,12 +81,12 @@ function showTimes(root) {
   for (const cell of root.querySelectorAll("td[data-title]")) cell.dataset.title = cell.dataset.title.replace(from, to);
 }
 
-function begin(root) {
+function initialize(root) {
   showTimes(root);
-  for (const found of root.querySelectorAll("[data-search]")) searchOn(found);
+  for (const results of root.querySelectorAll("[data-search]")) continueSearch(results);
 }
 
-// Pages whose numbers change are fetched again, unless a part of them is focused, selected or unfolded.
+// Refreshes a live page, unless it has a focused element, selected text, or an expanded section.
 async function refresh(main) {
   const isBusy = main.contains(document.activeElement) || !getSelection().isCollapsed || main.querySelector("details[open]");
   if (isBusy || document.hidden || sessionStorage.getItem("live") === "off") return;
@@ -95,49 +96,49 @@ async function refresh(main) {
     const next = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
     if (!next || !main.hasAttribute("data-live")) return;
     main.replaceChildren(...next.childNodes);
-    begin(main);
+    initialize(main);
   } catch {
-    // The next time may work.
+    // Retry at the next interval.
   }
 }
 
-// The switches in the head of the page. The browser remembers them.
+// Toggles in the page header. Their state is kept in browser storage.
 const main = document.querySelector("main");
-const head = document.querySelector("header nav");
+const nav = document.querySelector("header nav");
 
-function addSwitch(title, meaning, isOn, change) {
+function addToggle(title, tooltip, isOn, onChange) {
   const label = document.createElement("label");
-  const box = document.createElement("input");
-  box.type = "checkbox";
-  box.checked = isOn;
-  box.addEventListener("change", () => change(box.checked));
+  const checkbox = document.createElement("input");
+  checkbox.type = "checkbox";
+  checkbox.checked = isOn;
+  checkbox.addEventListener("change", () => onChange(checkbox.checked));
   label.className = "switch";
-  label.title = meaning;
-  label.append(box, ` ${title}`);
-  head.after(label);
+  label.title = tooltip;
+  label.append(checkbox, ` ${title}`);
+  nav.after(label);
 }
 
-if (head) {
-  addSwitch("Local time", "Show times in the zone of this browser, not in UTC", localStorage.getItem("times") === "local", (isOn) => {
+if (nav) {
+  addToggle("Local time", "Show times in the zone of this browser, not in UTC", localStorage.getItem("times") === "local", (isOn) => {
     localStorage.setItem("times", isOn ? "local" : "utc");
     showTimes(main);
   });
 }
-if (head && main.hasAttribute("data-live")) {
-  addSwitch("Live", "Fetch new numbers every five seconds", sessionStorage.getItem("live") !== "off", (isOn) => {
+if (nav && main.hasAttribute("data-live")) {
+  addToggle("Live", "Fetch new numbers every five seconds", sessionStorage.getItem("live") !== "off", (isOn) => {
     sessionStorage.setItem("live", isOn ? "on" : "off");
   });
   setInterval(() => { if (main.hasAttribute("data-live")) refresh(main); }, 5000);
 }
-begin(main);
+initialize(main);
 
-// Who writes into the field of a choice wants that choice.
+// Typing in an option's text field selects its radio button.
 addEventListener("input", (event) => {
   const choice = event.target.closest(".choice")?.querySelector("[type=radio]");
   if (choice && choice !== event.target && event.target.value) choice.checked = true;
 });
 
-// Some changes take their time.
+// For slow operations, disable the submit button and show a progress message.
 addEventListener("submit", (event) => {
   const button = event.target.querySelector("button");
   if (!event.target.dataset.wait || !button) return;
@@ -145,7 +146,7 @@ addEventListener("submit", (event) => {
   button.textContent = event.target.dataset.wait;
 });
 
-// A slash leads to the field for searching, as in other consoles.
+// Pressing "/" focuses the search field, as in other consoles.
 addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey) return;
   if (event.target.closest("input, textarea, select")) return;

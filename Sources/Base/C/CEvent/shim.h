@@ -1,7 +1,7 @@
-// The headers of libevent that an HTTP server and a client need.
+// The libevent headers needed by the HTTP server and client.
 //
-// libevent's headers define _GNU_SOURCE, which changes structures of the system's headers. Swift rejects a structure that two
-// modules define differently, so the system's headers come first, as in all other modules.
+// They define _GNU_SOURCE, which changes some system structs. Swift rejects a struct that two modules define
+// differently, so the system headers are included first and get the same definitions as in other modules.
 #if !__has_include(<event2/event.h>)
 #error "event2/event.h is missing: install the Debian package libevent-dev, or run `make install-libraries`"
 #endif

@@ -1,4 +1,4 @@
-// The header of the library, nothing else.
+// Exposes LZ4 to Swift.
 #if !__has_include(<lz4.h>)
 #error "lz4.h is missing: install the Debian package liblz4-dev, or run `make install-libraries`"
 #endif

@@ -1,4 +1,4 @@
-// Starts a program, and waits for its end.
+// Spawns child processes and waits for them to exit.
 
 #include "CLinux.h"
 
@@ -13,13 +13,13 @@
 
 extern char **environ;
 
-// The input is a file in memory: the child reads it at its own pace, and may end without reading.
+// Standard input is an in-memory file, so the child can read it at its own pace or exit without reading it.
 static int input_file(const void *input, size_t count) {
     int file = memfd_create("martlet-input", MFD_CLOEXEC);
     if (file < 0) return -errno;
     const char *next = input;
-    for (size_t rest = count; rest > 0;) {
-        ssize_t written = write(file, next, rest);
+    for (size_t remaining = count; remaining > 0;) {
+        ssize_t written = write(file, next, remaining);
         if (written < 0 && errno == EINTR) continue;
         if (written < 0) {
             int error = errno;
@@ -27,7 +27,7 @@ static int input_file(const void *input, size_t count) {
             return -error;
         }
         next += written;
-        rest -= (size_t)written;
+        remaining -= (size_t)written;
     }
     if (lseek(file, 0, SEEK_SET) == 0) return file;
     int error = errno;
@@ -38,24 +38,24 @@ static int input_file(const void *input, size_t count) {
 static char **environment(const char *variables, size_t size, const char *prefix) {
     size_t count = 1;
     for (size_t i = 0; i < size; i++) count += variables[i] == 0;
-    for (char **own = environ; *own; own++) count++;
-    char **all = malloc(count * sizeof *all);
-    if (!all) return NULL;
+    for (char **inherited = environ; *inherited; inherited++) count++;
+    char **envp = malloc(count * sizeof *envp);
+    if (!envp) return NULL;
     size_t next = 0;
-    for (const char *text = variables; text < variables + size; text += strlen(text) + 1) all[next++] = (char *)text;
-    for (char **own = environ; *own; own++) {
-        if (strncmp(*own, prefix, strlen(prefix)) != 0) all[next++] = *own;
+    for (const char *text = variables; text < variables + size; text += strlen(text) + 1) envp[next++] = (char *)text;
+    for (char **inherited = environ; *inherited; inherited++) {
+        if (strncmp(*inherited, prefix, strlen(prefix)) != 0) envp[next++] = *inherited;
     }
-    all[next] = NULL;
-    return all;
+    envp[next] = NULL;
+    return envp;
 }
 
 int martlet_spawn(const char *command, const char *variables, size_t size, const char *prefix, const void *input, size_t count,
                   int *child) {
     int file = input_file(input, count);
     if (file < 0) return file;
-    char **all = environment(variables, size, prefix);
-    if (!all) {
+    char **envp = environment(variables, size, prefix);
+    if (!envp) {
         close(file);
         return -ENOMEM;
     }
@@ -63,22 +63,22 @@ int martlet_spawn(const char *command, const char *variables, size_t size, const
     posix_spawnattr_t attributes;
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
-    sigset_t none, every;
-    sigemptyset(&none);
-    sigfillset(&every);
-    posix_spawnattr_setsigmask(&attributes, &none);
-    posix_spawnattr_setsigdefault(&attributes, &every);
+    sigset_t no_signals, all_signals;
+    sigemptyset(&no_signals);
+    sigfillset(&all_signals);
+    posix_spawnattr_setsigmask(&attributes, &no_signals);
+    posix_spawnattr_setsigdefault(&attributes, &all_signals);
     posix_spawnattr_setpgroup(&attributes, 0);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
     int error = posix_spawn_file_actions_adddup2(&actions, file, 0);
     char *arguments[] = {"sh", "-c", (char *)command, NULL};
-    pid_t started = 0;
-    if (error == 0) error = posix_spawn(&started, "/bin/sh", &actions, &attributes, arguments, all);
+    pid_t pid = 0;
+    if (error == 0) error = posix_spawn(&pid, "/bin/sh", &actions, &attributes, arguments, envp);
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&actions);
-    free(all);
+    free(envp);
     close(file);
-    *child = started;
+    *child = pid;
     return -error;
 }
 

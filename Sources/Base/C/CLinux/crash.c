@@ -1,9 +1,9 @@
-// A log line for a process that a defect ends.
+// Logs one line when the process crashes.
 //
-// A failed check of Swift, an invalid memory access and an abort end the process by a signal; a release build writes nothing then.
-// The handler here writes one line in the form of `Logger`, restores the default actions and raises the signal again, so that exit
-// status and core dump stay the same. It calls only functions that are allowed in a signal handler, and has its own stack, since
-// that of the thread may be full.
+// A Swift runtime trap, an invalid memory access, or an abort kills the process with a signal, and a release build
+// prints nothing. This handler writes one line in the `Logger` format, restores the default actions, and re-raises the
+// signal, which preserves the exit status and core dump. It calls only async-signal-safe functions and runs on an
+// alternate stack, because the thread's stack may have overflowed.
 #include "crash.h"
 #include "CLinux.h"
 #include <errno.h>
@@ -18,9 +18,9 @@
 #include <unistd.h>
 
 #define STACK_SIZE 65536
-#define CALLS_MAX 12
+#define FRAMES_MAX 12
 
-// `mapped.c` passes on a SIGBUS that is not a fault of a mapped file.
+// SIGBUS is handled in `mapped.c`, which forwards it here unless it came from reading a mapped file.
 static const struct {
     int number;
     const char *name, *cause;
@@ -59,7 +59,7 @@ static void add_number(log_line *line, uint64_t value, unsigned base, int width)
     while (count > 0) add(line, (char[]){digits[--count], 0});
 }
 
-// RFC 3339 in UTC; the civil date by the arithmetic of the proleptic calendar, as in `Logger.spelled`.
+// Appends the current time in RFC 3339 format (UTC). Uses the same proleptic Gregorian calendar arithmetic as `Logger`.
 static void add_time(log_line *line) {
     struct timespec now = {0, 0};
     clock_gettime(CLOCK_REALTIME, &now);
@@ -83,15 +83,16 @@ static void add_time(log_line *line) {
     }
 }
 
-static void add_call(log_line *line, uintptr_t address, int *count) {
+static void add_frame(log_line *line, uintptr_t address, int *count) {
     uintptr_t start = (uintptr_t)__executable_start;
     if (address < start || address >= (uintptr_t)etext) return;
     add(line, (*count)++ == 0 ? " calls=0x" : ",0x");
     add_number(line, address - start, 16, 1);
 }
 
-// Adds the addresses of the current function and its callers in the program file. The kernel reads the stack, which may be invalid.
-static void add_calls(log_line *line, const ucontext_t *context) {
+// Appends a backtrace as offsets into the executable. The stack may be corrupt, so frames are read through the kernel,
+// which returns an error instead of faulting.
+static void add_backtrace(log_line *line, const ucontext_t *context) {
 #if defined(__x86_64__)
     uintptr_t code = (uintptr_t)context->uc_mcontext.gregs[REG_RIP], frame = (uintptr_t)context->uc_mcontext.gregs[REG_RBP];
 #elif defined(__aarch64__)
@@ -100,13 +101,13 @@ static void add_calls(log_line *line, const ucontext_t *context) {
     uintptr_t code = 0, frame = 0;
 #endif
     int count = 0;
-    add_call(line, code, &count);
-    for (int depth = 0; depth < 64 && count < CALLS_MAX && frame != 0; depth++) {
-        uintptr_t found[2];
-        struct iovec here = {found, sizeof found}, there = {(void *)frame, sizeof found};
-        if (process_vm_readv(getpid(), &here, 1, &there, 1, 0) != sizeof found || found[0] <= frame) return;
-        add_call(line, found[1], &count);
-        frame = found[0];
+    add_frame(line, code, &count);
+    for (int depth = 0; depth < 64 && count < FRAMES_MAX && frame != 0; depth++) {
+        uintptr_t saved[2];
+        struct iovec local = {saved, sizeof saved}, remote = {(void *)frame, sizeof saved};
+        if (process_vm_readv(getpid(), &local, 1, &remote, 1, 0) != sizeof saved || saved[0] <= frame) return;
+        add_frame(line, saved[1], &count);
+        frame = saved[0];
     }
 }
 
@@ -114,7 +115,7 @@ void martlet_log_crash(int number, const siginfo_t *info, const void *context) {
     if (!program_version[0]) return;
     int self = (int)syscall(SYS_gettid), first = 0;
     if (!atomic_compare_exchange_strong(&reporter, &first, self)) {
-        // Another thread is ending the process.
+        // Another thread is already reporting a crash and will terminate the process.
         while (first != self) pause();
         return;
     }
@@ -133,12 +134,12 @@ void martlet_log_crash(int number, const siginfo_t *info, const void *context) {
         add(&line, signals[index].cause);
         add(&line, "; this is a defect: please report it with this line signal=");
         add(&line, signals[index].name);
-        // Only the kernel knows an address.
+        // Only kernel-generated signals carry a fault address.
         if (info->si_code > 0) {
             add(&line, " address=0x");
             add_number(&line, (uintptr_t)info->si_addr, 16, 1);
         }
-        add_calls(&line, context);
+        add_backtrace(&line, context);
     }
     add(&line, " version=");
     add(&line, program_version);
@@ -151,15 +152,16 @@ static void on_crash(int number, siginfo_t *info, void *context) {
     for (size_t index = 0; index < SIGNAL_COUNT; index++)
         signal(signals[index].number, SIG_DFL);
     if (info->si_code <= 0) {
-        // Sent, not caused. The first process of a container ends by no signal that is sent to it.
-        sigset_t these;
-        sigemptyset(&these);
-        sigaddset(&these, number);
-        pthread_sigmask(SIG_UNBLOCK, &these, NULL);
+        // The signal was sent by a process, not caused by a fault. PID 1 in a container is not terminated by such
+        // signals, so fall back to `_exit`.
+        sigset_t mask;
+        sigemptyset(&mask);
+        sigaddset(&mask, number);
+        pthread_sigmask(SIG_UNBLOCK, &mask, NULL);
         raise(number);
         _exit(128 + number);
     }
-    // It is blocked until this returns, and then ends the process where it was.
+    // The signal stays blocked until this handler returns, then terminates the process at the faulting instruction.
     raise(number);
 }
 

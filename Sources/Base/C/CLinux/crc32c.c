@@ -1,7 +1,8 @@
 // CRC-32C as RFC 3720 appendix B.4 defines it: polynomial 0x1EDC6F41, reflected, initial and final inversion.
 //
-// The instruction has a latency of three cycles and a throughput of one, so three streams run side by side over
-// thirds of a block; their results are joined by multiplying with a power of x (mod P), precomputed as tables.
+// The CRC instruction has a latency of three cycles and a throughput of one per cycle, so three interleaved streams
+// each process a third of a block. Their results are combined by multiplying by a power of x (mod P), using precomputed
+// tables.
 #include "CLinux.h"
 #include <pthread.h>
 #include <string.h>
@@ -111,7 +112,8 @@ HARDWARE static const uint8_t *three_streams(
         uint64_t b = 0, c = 0;
         const uint8_t *end = next + stride;
         for (; next < end; next += 64) {
-            // The next block: the processor does not foresee streams as short as these, and a large batch is in no cache.
+            // Prefetch the next block. These streams are too short for the hardware prefetcher, and a large batch is
+            // not in the CPU cache.
             for (size_t stream = 3; stream < 6; stream++) __builtin_prefetch((const void *)((uintptr_t)next + stream * stride));
             for (size_t at = 0; at < 64; at += 8) {
                 a = STEP8(a, load8(next + at));

@@ -1,4 +1,4 @@
-// epoll, eventfd, and signal handlers that only write a byte.
+// Wrappers for epoll and eventfd, and self-pipe signal handling.
 #include "CLinux.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -17,16 +17,16 @@ _Static_assert(
     MARTLET_READABLE == EPOLLIN && MARTLET_WRITABLE == EPOLLOUT && MARTLET_FAILED == EPOLLERR
         && MARTLET_HUNG_UP == EPOLLHUP, "the values of epoll");
 
-static int outcome(int result) { return result < 0 ? -errno : result; }
+static int or_errno(int result) { return result < 0 ? -errno : result; }
 
-int martlet_epoll_create(void) { return outcome(epoll_create1(EPOLL_CLOEXEC)); }
+int martlet_epoll_create(void) { return or_errno(epoll_create1(EPOLL_CLOEXEC)); }
 
 static int control(int epoll, int operation, int descriptor, uint32_t events, uint64_t token) {
     struct epoll_event event;
     memset(&event, 0, sizeof event);
     event.events = events;
     event.data.u64 = token;
-    return outcome(epoll_ctl(epoll, operation, descriptor, &event));
+    return or_errno(epoll_ctl(epoll, operation, descriptor, &event));
 }
 
 int martlet_epoll_add(int epoll, int descriptor, uint32_t events, uint64_t token) {
@@ -52,12 +52,12 @@ static int wait_milliseconds(int epoll, struct epoll_event *events, int64_t time
 
 static int wait_nanoseconds(int epoll, struct epoll_event *events, int64_t timeout_ns) {
 #ifdef SYS_epoll_pwait2
-    static atomic_int missing;
-    if (timeout_ns > 0 && !atomic_load_explicit(&missing, memory_order_relaxed)) {
+    static atomic_int is_unsupported;
+    if (timeout_ns > 0 && !atomic_load_explicit(&is_unsupported, memory_order_relaxed)) {
         struct timespec timeout = {.tv_sec = timeout_ns / 1000000000, .tv_nsec = timeout_ns % 1000000000};
         long count = syscall(SYS_epoll_pwait2, epoll, events, MARTLET_READY_MAX, &timeout, NULL, 0);
         if (count >= 0 || (errno != ENOSYS && errno != EPERM)) return (int)count;
-        atomic_store_explicit(&missing, 1, memory_order_relaxed);
+        atomic_store_explicit(&is_unsupported, 1, memory_order_relaxed);
     }
 #endif
     return wait_milliseconds(epoll, events, timeout_ns);
@@ -74,7 +74,7 @@ int martlet_epoll_wait(int epoll, martlet_ready *ready, int64_t timeout_ns) {
     return count;
 }
 
-int martlet_wake_create(void) { return outcome(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)); }
+int martlet_wake_create(void) { return or_errno(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)); }
 
 int martlet_wake(int descriptor) {
     uint64_t one = 1;
@@ -92,11 +92,11 @@ static void on_signal(int number) {
     int saved = errno;
     unsigned char value = (unsigned char)number;
     int target = atomic_load(&signal_target);
-    if (target >= 0 && write(target, &value, 1) < 0) { /* A full pipe already has signals to tell. */ }
+    if (target >= 0 && write(target, &value, 1) < 0) { /* A full pipe already has pending signals. */ }
     errno = saved;
 }
 
-int martlet_signal_pipe(int ends[2]) { return outcome(pipe2(ends, O_CLOEXEC | O_NONBLOCK)); }
+int martlet_signal_pipe(int ends[2]) { return or_errno(pipe2(ends, O_CLOEXEC | O_NONBLOCK)); }
 
 int martlet_signal_route(int number, int descriptor) {
     struct sigaction action;
@@ -105,25 +105,25 @@ int martlet_signal_route(int number, int descriptor) {
     action.sa_handler = descriptor >= 0 ? on_signal : SIG_DFL;
     action.sa_flags = SA_RESTART;
     sigfillset(&action.sa_mask);
-    int result = outcome(sigaction(number, &action, NULL));
-    /* A parent may have started us with the signal blocked (a thread of a pool that calls fork); then it would stay
-       pending for ever. The calling thread takes it. */
-    sigset_t one;
-    sigemptyset(&one);
-    sigaddset(&one, number);
-    if (result == 0 && descriptor >= 0) result = -pthread_sigmask(SIG_UNBLOCK, &one, NULL);
+    int result = or_errno(sigaction(number, &action, NULL));
+    // The parent may have started this process with the signal blocked, for example by forking from a pool thread.
+    // Unblock the signal on the calling thread, or it would stay pending forever.
+    sigset_t mask;
+    sigemptyset(&mask);
+    sigaddset(&mask, number);
+    if (result == 0 && descriptor >= 0) result = -pthread_sigmask(SIG_UNBLOCK, &mask, NULL);
     return result;
 }
 
-static atomic_int start_code;
+static atomic_int startup_exit_code;
 
 static void on_signal_at_start(int number) {
-    int code = atomic_load(&start_code);
+    int code = atomic_load(&startup_exit_code);
     _exit(code < 0 ? 128 + number : code);
 }
 
 void martlet_signals_at_start(int code) {
-    atomic_store(&start_code, code);
+    atomic_store(&startup_exit_code, code);
     signal(SIGTERM, on_signal_at_start);
     signal(SIGINT, on_signal_at_start);
     signal(SIGHUP, code < 0 ? on_signal_at_start : SIG_IGN);
@@ -147,14 +147,14 @@ void martlet_shorten_time_slice(uint64_t nanoseconds) {
     } attributes = {0};
     if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) || attributes.policy != SCHED_OTHER) return;
     attributes.runtime = nanoseconds;
-    // SCHED_FLAG_RESET_ON_FORK: threads that this one starts get the usual slice.
+    // SCHED_FLAG_RESET_ON_FORK: threads started by this thread get the default time slice.
     attributes.flags = 1;
     syscall(SYS_sched_setattr, 0, &attributes, 0);
 }
 
 void martlet_name_thread(unsigned long thread, const char *name) {
-    char kept[16];
-    strncpy(kept, name, sizeof kept - 1);
-    kept[sizeof kept - 1] = 0;
-    pthread_setname_np((pthread_t)thread, kept);
+    char truncated[16];
+    strncpy(truncated, name, sizeof truncated - 1);
+    truncated[sizeof truncated - 1] = 0;
+    pthread_setname_np((pthread_t)thread, truncated);
 }

@@ -16,7 +16,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-static int outcome(int result) { return result < 0 ? -errno : result; }
+static int or_errno(int result) { return result < 0 ? -errno : result; }
 
 int martlet_open(const char *path, martlet_open_mode mode) {
     int flags = O_CLOEXEC;
@@ -29,12 +29,12 @@ int martlet_open(const char *path, martlet_open_mode mode) {
     }
     int descriptor;
     do { descriptor = open(path, flags, 0644); } while (descriptor < 0 && errno == EINTR);
-    return outcome(descriptor);
+    return or_errno(descriptor);
 }
 
-int martlet_close(int descriptor) { return outcome(close(descriptor)); }
+int martlet_close(int descriptor) { return or_errno(close(descriptor)); }
 
-static void fill(const struct stat *from, martlet_attributes *to) {
+static void copy_attributes(const struct stat *from, martlet_attributes *to) {
     to->size = from->st_size;
     to->modified_ms = (int64_t)from->st_mtim.tv_sec * 1000 + from->st_mtim.tv_nsec / 1000000;
     to->is_directory = S_ISDIR(from->st_mode);
@@ -43,26 +43,26 @@ static void fill(const struct stat *from, martlet_attributes *to) {
 }
 
 int martlet_attributes_of(const char *path, martlet_attributes *attributes) {
-    struct stat found;
-    if (stat(path, &found) < 0) return -errno;
-    fill(&found, attributes);
+    struct stat info;
+    if (stat(path, &info) < 0) return -errno;
+    copy_attributes(&info, attributes);
     return 0;
 }
 
 int martlet_attributes_of_open(int descriptor, martlet_attributes *attributes) {
-    struct stat found;
-    if (fstat(descriptor, &found) < 0) return -errno;
-    fill(&found, attributes);
+    struct stat info;
+    if (fstat(descriptor, &info) < 0) return -errno;
+    copy_attributes(&info, attributes);
     return 0;
 }
 
-int martlet_make_directory(const char *path) { return outcome(mkdir(path, 0755)); }
-int martlet_rename(const char *source, const char *target) { return outcome(rename(source, target)); }
+int martlet_make_directory(const char *path) { return or_errno(mkdir(path, 0755)); }
+int martlet_rename(const char *source, const char *target) { return or_errno(rename(source, target)); }
 
 int martlet_remove(const char *path) {
     if (unlink(path) == 0) return 0;
     if (errno != EISDIR) return -errno;
-    return outcome(rmdir(path));
+    return or_errno(rmdir(path));
 }
 
 static int set_lock(int descriptor, short type) {
@@ -70,7 +70,7 @@ static int set_lock(int descriptor, short type) {
     memset(&lock, 0, sizeof lock);
     lock.l_type = type;
     lock.l_whence = SEEK_SET;
-    return outcome(fcntl(descriptor, F_OFD_SETLK, &lock));
+    return or_errno(fcntl(descriptor, F_OFD_SETLK, &lock));
 }
 
 int martlet_lock(int descriptor) { return set_lock(descriptor, F_WRLCK); }
@@ -78,10 +78,10 @@ int martlet_lock(int descriptor) { return set_lock(descriptor, F_WRLCK); }
 int martlet_unlock(int descriptor) { return set_lock(descriptor, F_UNLCK); }
 
 int martlet_space(const char *path, int64_t *total, int64_t *free) {
-    struct statvfs found;
-    if (statvfs(path, &found) < 0) return -errno;
-    *total = (int64_t)found.f_blocks * (int64_t)found.f_frsize;
-    *free = (int64_t)found.f_bavail * (int64_t)found.f_frsize;
+    struct statvfs info;
+    if (statvfs(path, &info) < 0) return -errno;
+    *total = (int64_t)info.f_blocks * (int64_t)info.f_frsize;
+    *free = (int64_t)info.f_bavail * (int64_t)info.f_frsize;
     return 0;
 }
 
@@ -95,9 +95,9 @@ intptr_t martlet_write_at(int descriptor, const martlet_piece *pieces, int count
     return result < 0 ? -errno : result;
 }
 
-int martlet_sync_data(int descriptor) { return outcome(fdatasync(descriptor)); }
-int martlet_sync_all(int descriptor) { return outcome(fsync(descriptor)); }
-int martlet_sync_disk(int descriptor) { return outcome(syncfs(descriptor)); }
+int martlet_sync_data(int descriptor) { return or_errno(fdatasync(descriptor)); }
+int martlet_sync_all(int descriptor) { return or_errno(fsync(descriptor)); }
+int martlet_sync_disk(int descriptor) { return or_errno(syncfs(descriptor)); }
 
 int martlet_sync_disk_reports(void) {
     struct utsname name;
@@ -107,10 +107,10 @@ int martlet_sync_disk_reports(void) {
 }
 
 int martlet_allocate(int descriptor, int64_t position, int64_t count) {
-    return outcome(fallocate(descriptor, FALLOC_FL_KEEP_SIZE, position, count));
+    return or_errno(fallocate(descriptor, FALLOC_FL_KEEP_SIZE, position, count));
 }
 
-int martlet_truncate(int descriptor, int64_t size) { return outcome(ftruncate(descriptor, size)); }
+int martlet_truncate(int descriptor, int64_t size) { return or_errno(ftruncate(descriptor, size)); }
 
 int martlet_map(int descriptor, size_t count, void **base) {
     void *mapped = mmap(NULL, count, PROT_READ, MAP_SHARED, descriptor, 0);
@@ -127,15 +127,15 @@ int martlet_will_need(int descriptor, int64_t position, int64_t count) {
     return -posix_fadvise(descriptor, position, count, POSIX_FADV_WILLNEED);
 }
 
-// The headers of glibc 2.36 have neither the number nor the structures.
+// The glibc 2.36 headers define neither the cachestat system call number nor its structures.
 #define CACHESTAT 451
 
 int martlet_is_cached(int descriptor, int64_t position, int64_t count) {
     struct { uint64_t position, count; } range = {(uint64_t)position, (uint64_t)count};
-    struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } found;
-    if (syscall(CACHESTAT, descriptor, &range, &found, 0) != 0) return -errno;
+    struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } info;
+    if (syscall(CACHESTAT, descriptor, &range, &info, 0) != 0) return -errno;
     int64_t page = sysconf(_SC_PAGESIZE);
-    return (int64_t)found.cached == (position + count + page - 1) / page - position / page;
+    return (int64_t)info.cached == (position + count + page - 1) / page - position / page;
 }
 
 int64_t martlet_raise_open_files(void) {
@@ -147,7 +147,7 @@ int64_t martlet_raise_open_files(void) {
 }
 
 int martlet_count_processors(void) {
-    // The call fails if the kernel has more processors than the set.
+    // sched_getaffinity fails if the set is smaller than the kernel's CPU mask, so pass an oversized set.
     cpu_set_t allowed[8];
     if (sched_getaffinity(0, sizeof allowed, allowed) == 0) return CPU_COUNT_S(sizeof allowed, allowed);
     long count = sysconf(_SC_NPROCESSORS_ONLN);
@@ -183,13 +183,13 @@ struct martlet_folder {
 int martlet_folder_open(const char *path, martlet_folder **folder) {
     DIR *stream = opendir(path);
     if (!stream) return -errno;
-    martlet_folder *made = malloc(sizeof *made);
-    if (!made) {
+    martlet_folder *handle = malloc(sizeof *handle);
+    if (!handle) {
         closedir(stream);
         return -ENOMEM;
     }
-    made->stream = stream;
-    *folder = made;
+    handle->stream = stream;
+    *folder = handle;
     return 0;
 }
 
@@ -202,8 +202,8 @@ int martlet_folder_next(martlet_folder *folder, const char **name, int *is_direc
         *name = entry->d_name;
         *is_directory = entry->d_type == DT_DIR;
         if (entry->d_type == DT_UNKNOWN || entry->d_type == DT_LNK) {
-            struct stat found;
-            *is_directory = fstatat(dirfd(folder->stream), entry->d_name, &found, 0) == 0 && S_ISDIR(found.st_mode);
+            struct stat info;
+            *is_directory = fstatat(dirfd(folder->stream), entry->d_name, &info, 0) == 0 && S_ISDIR(info.st_mode);
         }
         return 1;
     }

@@ -1,7 +1,7 @@
-// Reads of mapped files that survive a fault.
+// SIGBUS-safe reads of memory-mapped files.
 //
-// A read of a mapping raises SIGBUS if the disk fails, or if the file has become shorter than the mapping. Swift cannot continue
-// after a signal, so this C function copies the bytes, with a sigsetjmp to return to.
+// Reading a mapping raises SIGBUS if the disk fails or the file was truncated. Swift cannot recover from a signal, so
+// the copy is done in C, where the handler can jump back to a sigsetjmp.
 #include "CLinux.h"
 #include "crash.h"
 #include <errno.h>
@@ -44,15 +44,15 @@ int martlet_copy_mapped(void *target, const void *source, size_t count) {
 }
 
 int martlet_mapped_is_resident(void *base, size_t position, size_t count) {
-    unsigned char found[1024];
+    unsigned char residency[1024];
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
     size_t start = position / page * page, end = position + count;
     while (start < end) {
-        size_t length = end - start < page * sizeof found ? end - start : page * sizeof found;
-        if (mincore((char *)base + start, length, found) != 0) return 0;
+        size_t length = end - start < page * sizeof residency ? end - start : page * sizeof residency;
+        if (mincore((char *)base + start, length, residency) != 0) return 0;
         size_t pages = (length + page - 1) / page;
         for (size_t index = 0; index < pages; index++)
-            if (!(found[index] & 1)) return 0;
+            if (!(residency[index] & 1)) return 0;
         start += length;
     }
     return 1;

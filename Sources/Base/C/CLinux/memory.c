@@ -1,4 +1,4 @@
-// The memory that the C library keeps for this process.
+// Controls how much memory glibc's allocator retains.
 #include "CLinux.h"
 #include <fcntl.h>
 #include <malloc.h>
@@ -6,27 +6,27 @@
 #include <unistd.h>
 
 void martlet_map_large_blocks(void) {
-    // Otherwise the library raises the first limit with each large block that is freed, up to 32 MiB.
+    // By default, glibc raises the mmap threshold whenever a large block is freed, up to 32 MiB.
     mallopt(M_MMAP_THRESHOLD, 256 << 10);
     mallopt(M_TRIM_THRESHOLD, 2 << 20);
 }
 
-/// The resident bytes that are no part of a file; 0 if they are not known.
-static size_t resident_without_files(void) {
+/// Returns the resident anonymous (not file-backed) memory in bytes, or 0 if unknown.
+static size_t anonymous_resident_bytes(void) {
     char text[128];
     int file = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     if (file < 0) return 0;
     ssize_t count = read(file, text, sizeof text - 1);
     close(file);
-    size_t resident, of_files;
+    size_t resident, file_backed;
     if (count <= 0) return 0;
     text[count] = 0;
-    if (sscanf(text, "%*u %zu %zu", &resident, &of_files) != 2 || resident < of_files) return 0;
-    return (resident - of_files) * (size_t)sysconf(_SC_PAGESIZE);
+    if (sscanf(text, "%*u %zu %zu", &resident, &file_backed) != 2 || resident < file_backed) return 0;
+    return (resident - file_backed) * (size_t)sysconf(_SC_PAGESIZE);
 }
 
 int martlet_return_freed_memory(size_t kept) {
-    struct mallinfo2 now = mallinfo2();
-    if (resident_without_files() <= now.uordblks + now.hblkhd + kept) return 0;
+    struct mallinfo2 heap = mallinfo2();
+    if (anonymous_resident_bytes() <= heap.uordblks + heap.hblkhd + kept) return 0;
     return malloc_trim(0);
 }

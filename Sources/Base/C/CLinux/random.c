@@ -1,4 +1,5 @@
-// Functions that libevent takes from the system, and that glibc has only since 2.36: with its own, the program runs on older systems.
+// libevent needs these functions, which glibc added only in 2.36. Defining them here lets the binary run on older
+// systems.
 #include <errno.h>
 #include <stdint.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-// The datagrams of sd_notify(3), without the library of systemd.
+// Implements the sd_notify(3) protocol without libsystemd.
 #include "CLinux.h"
 #include <errno.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@ int martlet_service_send(const char *path, const char *message) {
     size_t length = strlen(path);
     if ((path[0] != '/' && path[0] != '@') || length >= sizeof address.sun_path) return -EINVAL;
     memcpy(address.sun_path, path, length);
-    // The name in the abstract namespace begins with a zero and has none at its end.
+    // An abstract socket name starts with a NUL byte and is not NUL-terminated.
     if (path[0] == '@') address.sun_path[0] = 0;
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + length + (path[0] == '/'));
     int descriptor = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);

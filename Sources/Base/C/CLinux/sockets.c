@@ -17,7 +17,7 @@ _Static_assert(
         && offsetof(martlet_piece, base) == offsetof(struct iovec, iov_base)
         && offsetof(martlet_piece, count) == offsetof(struct iovec, iov_len), "the layout of iovec");
 
-static socklen_t to_system(const martlet_address *address, struct sockaddr_storage *storage) {
+static socklen_t to_sockaddr(const martlet_address *address, struct sockaddr_storage *storage) {
     memset(storage, 0, sizeof *storage);
     if (address->family == 4) {
         struct sockaddr_in *v4 = (struct sockaddr_in *)storage;
@@ -35,7 +35,7 @@ static socklen_t to_system(const martlet_address *address, struct sockaddr_stora
     return sizeof *v6;
 }
 
-static void from_system(const struct sockaddr_storage *storage, martlet_address *address) {
+static void from_sockaddr(const struct sockaddr_storage *storage, martlet_address *address) {
     memset(address, 0, sizeof *address);
     if (storage->ss_family == AF_INET) {
         const struct sockaddr_in *v4 = (const struct sockaddr_in *)storage;
@@ -63,12 +63,12 @@ int martlet_resolve(const char *host, uint16_t port, int passive, int numeric, m
     if (code == EAI_SYSTEM) return -errno;
     if (code != 0) return -10000 + code;
     int count = 0;
-    for (struct addrinfo *each = list; each && count < max; each = each->ai_next) {
-        if (each->ai_family != AF_INET && each->ai_family != AF_INET6) continue;
+    for (struct addrinfo *entry = list; entry && count < max; entry = entry->ai_next) {
+        if (entry->ai_family != AF_INET && entry->ai_family != AF_INET6) continue;
         struct sockaddr_storage storage;
         memset(&storage, 0, sizeof storage);
-        memcpy(&storage, each->ai_addr, each->ai_addrlen);
-        from_system(&storage, &found[count++]);
+        memcpy(&storage, entry->ai_addr, entry->ai_addrlen);
+        from_sockaddr(&storage, &found[count++]);
     }
     freeaddrinfo(list);
     return count;
@@ -91,7 +91,7 @@ int martlet_address_text(const martlet_address *address, char *text) {
     return inet_ntop(family, bytes, text, MARTLET_ADDRESS_TEXT_MAX) ? 0 : -errno;
 }
 
-static int failed(int descriptor) {
+static int close_with_error(int descriptor) {
     int error = errno;
     close(descriptor);
     return -error;
@@ -112,7 +112,7 @@ static void keep_alive(int descriptor, int first, int interval, int count) {
 
 int martlet_listen(const martlet_address *address, int backlog, int only_ipv6) {
     struct sockaddr_storage storage;
-    socklen_t length = to_system(address, &storage);
+    socklen_t length = to_sockaddr(address, &storage);
     int descriptor = socket(storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (descriptor < 0) return -errno;
     set_option(descriptor, SOL_SOCKET, SO_REUSEADDR, 1);
@@ -120,8 +120,8 @@ int martlet_listen(const martlet_address *address, int backlog, int only_ipv6) {
         int only = only_ipv6 || (address->high | address->low) != 0;
         set_option(descriptor, IPPROTO_IPV6, IPV6_V6ONLY, only);
     }
-    if (bind(descriptor, (struct sockaddr *)&storage, length) < 0) return failed(descriptor);
-    if (backlog > 0 && listen(descriptor, backlog) < 0) return failed(descriptor);
+    if (bind(descriptor, (struct sockaddr *)&storage, length) < 0) return close_with_error(descriptor);
+    if (backlog > 0 && listen(descriptor, backlog) < 0) return close_with_error(descriptor);
     return descriptor;
 }
 
@@ -134,24 +134,23 @@ int martlet_accept(int descriptor, martlet_address *peer) {
     int accepted = accept4(descriptor, (struct sockaddr *)&storage, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted < 0) return -errno;
     set_option(accepted, IPPROTO_TCP, TCP_NODELAY, 1);
-    // The connection of a client whose machine is gone must not stay open for hours.
+    // Without keep-alive, a connection would stay open for hours after the client's host disappears.
     keep_alive(accepted, 60, 10, 6);
-    from_system(&storage, peer);
+    from_sockaddr(&storage, peer);
     return accepted;
 }
 
 int martlet_connect(const martlet_address *address) {
     struct sockaddr_storage storage;
-    socklen_t length = to_system(address, &storage);
+    socklen_t length = to_sockaddr(address, &storage);
     int descriptor = socket(storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (descriptor < 0) return -errno;
     set_option(descriptor, IPPROTO_TCP, TCP_NODELAY, 1);
-    // A client learns within half a minute that the machine of its peer is gone, also if it sends nothing, or if its data are not
-    // acknowledged.
+    // Detect an unreachable peer host within 30 seconds, whether the connection is idle or has unacknowledged data.
     keep_alive(descriptor, 10, 5, 4);
     set_option(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, 30000);
     int result = connect(descriptor, (struct sockaddr *)&storage, length);
-    if (result < 0 && errno != EINPROGRESS && errno != EINTR) return failed(descriptor);
+    if (result < 0 && errno != EINPROGRESS && errno != EINTR) return close_with_error(descriptor);
     return descriptor;
 }
 
@@ -167,7 +166,7 @@ int martlet_local_address(int descriptor, martlet_address *address) {
     socklen_t length = sizeof storage;
     memset(&storage, 0, sizeof storage);
     if (getsockname(descriptor, (struct sockaddr *)&storage, &length) < 0) return -errno;
-    from_system(&storage, address);
+    from_sockaddr(&storage, address);
     return 0;
 }
 

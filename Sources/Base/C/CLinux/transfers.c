@@ -1,5 +1,5 @@
-// io_uring for operations that do not wait. All of them are submitted with one system call, and have their results when it returns.
-// So no operation is in flight between two calls.
+// Batches nonblocking socket operations with io_uring. One system call submits the whole batch and returns with all its
+// results, so no operation is in flight between calls.
 #include "CLinux.h"
 #include <errno.h>
 #include <linux/io_uring.h>
@@ -21,15 +21,15 @@ struct martlet_ring {
     uint32_t entries_mask, completions_mask;
 };
 
-static size_t larger(size_t one, size_t other) { return one > other ? one : other; }
+static size_t max_size(size_t a, size_t b) { return a > b ? a : b; }
 
-static int map(martlet_ring *ring, const struct io_uring_params *made) {
-    // Older kernels lack the calls for sockets.
-    if (!(made->features & IORING_FEAT_FAST_POLL)) return 0;
-    ring->queues_size = larger(
-        made->sq_off.array + made->sq_entries * sizeof(uint32_t),
-        made->cq_off.cqes + made->cq_entries * sizeof(struct io_uring_cqe));
-    ring->entries_size = made->sq_entries * sizeof(struct io_uring_sqe);
+static int map(martlet_ring *ring, const struct io_uring_params *params) {
+    // Older kernels do not support the socket operations.
+    if (!(params->features & IORING_FEAT_FAST_POLL)) return 0;
+    ring->queues_size = max_size(
+        params->sq_off.array + params->sq_entries * sizeof(uint32_t),
+        params->cq_off.cqes + params->cq_entries * sizeof(struct io_uring_cqe));
+    ring->entries_size = params->sq_entries * sizeof(struct io_uring_sqe);
     int protection = PROT_READ | PROT_WRITE, flags = MAP_SHARED | MAP_POPULATE;
     char *queues = mmap(NULL, ring->queues_size, protection, flags, ring->descriptor, IORING_OFF_SQ_RING);
     if (queues == MAP_FAILED) return 0;
@@ -37,21 +37,21 @@ static int map(martlet_ring *ring, const struct io_uring_params *made) {
     void *entries = mmap(NULL, ring->entries_size, protection, flags, ring->descriptor, IORING_OFF_SQES);
     if (entries == MAP_FAILED) return 0;
     ring->entries = entries;
-    ring->entries_tail = (_Atomic uint32_t *)(queues + made->sq_off.tail);
-    ring->entries_mask = *(uint32_t *)(queues + made->sq_off.ring_mask);
-    ring->completions = (struct io_uring_cqe *)(queues + made->cq_off.cqes);
-    ring->completions_head = (_Atomic uint32_t *)(queues + made->cq_off.head);
-    ring->completions_tail = (_Atomic uint32_t *)(queues + made->cq_off.tail);
-    ring->completions_mask = *(uint32_t *)(queues + made->cq_off.ring_mask);
-    uint32_t *order = (uint32_t *)(queues + made->sq_off.array);
-    for (uint32_t index = 0; index < made->sq_entries; index++) order[index] = index;
+    ring->entries_tail = (_Atomic uint32_t *)(queues + params->sq_off.tail);
+    ring->entries_mask = *(uint32_t *)(queues + params->sq_off.ring_mask);
+    ring->completions = (struct io_uring_cqe *)(queues + params->cq_off.cqes);
+    ring->completions_head = (_Atomic uint32_t *)(queues + params->cq_off.head);
+    ring->completions_tail = (_Atomic uint32_t *)(queues + params->cq_off.tail);
+    ring->completions_mask = *(uint32_t *)(queues + params->cq_off.ring_mask);
+    uint32_t *order = (uint32_t *)(queues + params->sq_off.array);
+    for (uint32_t index = 0; index < params->sq_entries; index++) order[index] = index;
     return 1;
 }
 
 martlet_ring *martlet_ring_create(void) {
-    struct io_uring_params made;
-    memset(&made, 0, sizeof made);
-    int descriptor = (int)syscall(SYS_io_uring_setup, MARTLET_TRANSFERS_MAX, &made);
+    struct io_uring_params params;
+    memset(&params, 0, sizeof params);
+    int descriptor = (int)syscall(SYS_io_uring_setup, MARTLET_TRANSFERS_MAX, &params);
     if (descriptor < 0) return NULL;
     martlet_ring *ring = calloc(1, sizeof *ring);
     if (!ring) {
@@ -59,7 +59,7 @@ martlet_ring *martlet_ring_create(void) {
         return NULL;
     }
     ring->descriptor = descriptor;
-    if (map(ring, &made)) return ring;
+    if (map(ring, &params)) return ring;
     martlet_ring_destroy(ring);
     return NULL;
 }
@@ -71,8 +71,8 @@ void martlet_ring_destroy(martlet_ring *ring) {
     free(ring);
 }
 
-/// Stores the results in the transfers. Returns their number.
-static uint32_t collect(martlet_ring *ring, martlet_transfer *transfers) {
+/// Copies the completion results into `transfers` and returns the number of completions.
+static uint32_t reap_completions(martlet_ring *ring, martlet_transfer *transfers) {
     uint32_t head = atomic_load_explicit(ring->completions_head, memory_order_relaxed);
     uint32_t tail = atomic_load_explicit(ring->completions_tail, memory_order_acquire);
     for (uint32_t index = head; index != tail; index++) {
@@ -97,11 +97,11 @@ static int transfer(martlet_ring *ring, uint8_t operation, martlet_transfer *tra
     }
     atomic_store_explicit(ring->entries_tail, tail + count, memory_order_release);
     for (uint32_t submitted = 0, done = 0; done < count;) {
-        long taken = syscall(
+        long consumed = syscall(
             SYS_io_uring_enter, ring->descriptor, count - submitted, count - done, IORING_ENTER_GETEVENTS, NULL, 0);
-        if (taken < 0 && errno != EINTR && errno != EAGAIN && errno != EBUSY) return -errno;
-        if (taken > 0) submitted += (uint32_t)taken;
-        done += collect(ring, transfers);
+        if (consumed < 0 && errno != EINTR && errno != EAGAIN && errno != EBUSY) return -errno;
+        if (consumed > 0) submitted += (uint32_t)consumed;
+        done += reap_completions(ring, transfers);
     }
     return 0;
 }

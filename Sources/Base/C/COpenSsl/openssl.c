@@ -41,16 +41,16 @@ static struct { FUNCTIONS(MEMBER) } ssl;
 struct martlet_tls_context { SSL_CTX *ctx; };
 struct martlet_tls_session {
     SSL *ssl;
-    /// Bytes of the peer that are not read yet; the memory is the caller's.
+    /// Received ciphertext that has not been read yet. The caller owns the buffer.
     const uint8_t *input;
     size_t input_count;
-    /// Where the present call wants the bytes for the peer.
+    /// The output buffer of the current call.
     uint8_t *target;
-    size_t target_count, target_room;
-    /// Bytes for the peer that had no room there, or came without being asked for. Without any there is no memory.
+    size_t target_count, target_capacity;
+    /// Output that did not fit in `target` or was produced outside a write. Allocated only while non-empty.
     uint8_t *spilled;
     size_t spilled_count;
-    /// The key for sending, as OpenSSL has offered it for the kernel. Its size is 0 while the kernel cannot take over.
+    /// The send key that OpenSSL offered for kTLS. `key_size` is 0 while offload is not possible.
     union {
         struct tls_crypto_info head;
         struct tls12_crypto_info_aes_gcm_128 aes128;
@@ -58,19 +58,19 @@ struct martlet_tls_session {
         struct tls12_crypto_info_chacha20_poly1305 chacha;
     } key;
     size_t key_size;
-    /// The number of the next record, in `key`.
+    /// Points to the next record's sequence number inside `key`.
     unsigned char *sequence;
 };
 
-/// The command by which OpenSSL offers a key to a BIO (bio.h).
+/// The control command with which OpenSSL offers a kTLS key to a BIO (see bio.h).
 #define OFFER_KEY 72
 #define SEQUENCE_SIZE 8
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static int is_loaded;
-/// How OpenSSL reads and writes the encrypted side of a session.
+/// The custom BIO through which OpenSSL reads and writes a session's ciphertext.
 static BIO_METHOD *method;
-/// A reason that OpenSSL does not know: the library is missing, or a certificate was refused.
+/// An error message that is not in OpenSSL's error queue, such as a missing library or a rejected certificate.
 static _Thread_local char reason[256];
 
 static int read_input(BIO *bio, char *bytes, int room) {
@@ -91,38 +91,38 @@ static int read_input(BIO *bio, char *bytes, int room) {
 static int write_output(BIO *bio, const char *bytes, int size) {
     martlet_tls_session *session = ssl.BIO_get_data(bio);
     size_t count = size > 0 ? (size_t)size : 0;
-    if (session->spilled_count == 0 && count <= session->target_room - session->target_count) {
+    if (session->spilled_count == 0 && count <= session->target_capacity - session->target_count) {
         memcpy(session->target + session->target_count, bytes, count);
         session->target_count += count;
         return size;
     }
-    uint8_t *larger = realloc(session->spilled, session->spilled_count + count);
-    if (!larger) return -1;
-    memcpy(larger + session->spilled_count, bytes, count);
-    session->spilled = larger;
+    uint8_t *resized = realloc(session->spilled, session->spilled_count + count);
+    if (!resized) return -1;
+    memcpy(resized + session->spilled_count, bytes, count);
+    session->spilled = resized;
     session->spilled_count += count;
     return size;
 }
 
-static void forget_key(martlet_tls_session *session) {
+static void clear_key(martlet_tls_session *session) {
     explicit_bzero(&session->key, sizeof session->key);
     session->key_size = 0;
 }
 
-/// Counts the records that OpenSSL encrypts with the offered key, until it takes another one.
-static void follow_key(int is_sent, int version, int type, const void *bytes, size_t count, SSL *one, void *argument) {
-    (void)version, (void)one;
+/// Advances the saved sequence number for each record that OpenSSL sends. A KeyUpdate invalidates the saved key.
+static void track_sequence(int is_sent, int version, int type, const void *bytes, size_t count, SSL *connection, void *argument) {
+    (void)version, (void)connection;
     martlet_tls_session *session = argument;
     if (!is_sent || !session->key_size) return;
     if (type == SSL3_RT_HEADER) {
         for (int index = SEQUENCE_SIZE - 1; index >= 0 && ++session->sequence[index] == 0; index--) {}
     }
-    if (type == SSL3_RT_HANDSHAKE && count > 0 && *(const uint8_t *)bytes == SSL3_MT_KEY_UPDATE) forget_key(session);
+    if (type == SSL3_RT_HANDSHAKE && count > 0 && *(const uint8_t *)bytes == SSL3_MT_KEY_UPDATE) clear_key(session);
 }
 
-/// Only keys of TLS 1.3, whose records have no state but their number.
-static void keep_key(martlet_tls_session *session, const struct tls_crypto_info *offered) {
-    forget_key(session);
+/// Saves only TLS 1.3 keys, because their only per-record state is the sequence number.
+static void save_key(martlet_tls_session *session, const struct tls_crypto_info *offered) {
+    clear_key(session);
     if (offered->version != TLS_1_3_VERSION) return;
 #define KEEP(cipher, form) \
     if (offered->cipher_type == cipher) session->key_size = sizeof session->key.form, session->sequence = session->key.form.rec_seq;
@@ -132,9 +132,9 @@ static void keep_key(martlet_tls_session *session, const struct tls_crypto_info 
 }
 
 static long control(BIO *bio, int command, long number, void *argument) {
-    // The offer is declined, so OpenSSL goes on encrypting: `martlet_tls_hand_over` takes it up later.
-    if (command == OFFER_KEY && number) keep_key(ssl.BIO_get_data(bio), argument);
-    // All is written at once.
+    // Save the key but decline kTLS, so OpenSSL keeps encrypting. `martlet_tls_hand_over` enables kTLS later.
+    if (command == OFFER_KEY && number) save_key(ssl.BIO_get_data(bio), argument);
+    // Writes complete immediately, so a flush always succeeds.
     return command == BIO_CTRL_FLUSH;
 }
 
@@ -144,7 +144,7 @@ static void load(void) {
 #define FIND(name) if (!(ssl.name = (__typeof__(&name))dlsym(library, #name))) return;
     FUNCTIONS(FIND)
 #undef FIND
-    // Otherwise `exit` frees what other threads still use.
+    // Disable OpenSSL's atexit handler, which would free state that other threads still use.
     ssl.OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
     method = ssl.BIO_meth_new(ssl.BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "martlet");
     if (!method) return;
@@ -162,9 +162,9 @@ int martlet_tls_load(void) {
 
 void martlet_tls_error(char *text, size_t size) {
     unsigned long code = is_loaded ? ssl.ERR_peek_last_error() : 0;
-    const char *known = code ? ssl.ERR_reason_error_string(code) : NULL;
+    const char *description = code ? ssl.ERR_reason_error_string(code) : NULL;
     if (reason[0]) snprintf(text, size, "%s", reason);
-    else if (known) snprintf(text, size, "%s", known);
+    else if (description) snprintf(text, size, "%s", description);
     else if (code) ssl.ERR_error_string_n(code, text, size);
     else snprintf(text, size, "the connection was closed");
     reason[0] = 0;
@@ -178,12 +178,12 @@ martlet_tls_context *martlet_tls_context_new(int lowest, int highest) {
     ssl.ERR_clear_error();
     SSL_CTX *ctx = ssl.SSL_CTX_new(ssl.TLS_method());
     if (!ctx) return NULL;
-    // An idle connection keeps no buffers; those of the encrypted side are the caller's.
+    // Release OpenSSL's buffers while a connection is idle. The caller owns the ciphertext buffers.
     ssl.SSL_CTX_ctrl(ctx, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
     ssl.SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE);
-    // Without it, a client with a certificate cannot resume a session.
+    // Session resumption with client certificates requires a session ID context.
     ssl.SSL_CTX_set_session_id_context(ctx, (const unsigned char *)"martlet", 7);
-    // As in Java, any certificate of a trust store is trusted by itself, not only that of an authority.
+    // As in Java, every certificate in the trust store is a trust anchor, even if it is not a CA certificate.
     ssl.X509_STORE_set_flags(ssl.SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
     martlet_tls_context *context = malloc(sizeof *context);
     context->ctx = ctx;
@@ -209,7 +209,7 @@ static int copy_password(char *buffer, int size, int writes, void *password) {
     return count;
 }
 
-/// The certificates of a PEM text, one after the other; `use` returns 0 to stop with a failure. Returns their number, -1 after a failure.
+/// Calls `use` for each PEM certificate; `use` returns 0 to fail. Returns the number of certificates, or -1 on failure.
 static int each_certificate(const void *text, size_t size, int (*use)(void *, X509 *, int), void *argument) {
     BIO *bio = ssl.BIO_new_mem_buf(text, (int)size);
     int count = 0;
@@ -219,7 +219,7 @@ static int each_certificate(const void *text, size_t size, int (*use)(void *, X5
         ssl.X509_free(certificate);
     }
     ssl.BIO_free(bio);
-    // The search for the next one always ends with an error.
+    // Reading past the last certificate always queues an error.
     if (count > 0) ssl.ERR_clear_error();
     return count;
 }
@@ -242,15 +242,15 @@ int martlet_tls_use_pem(
     if (count == 0) snprintf(reason, sizeof reason, "it has no certificate");
     if (count <= 0) return 0;
     BIO *bio = ssl.BIO_new_mem_buf(key, (int)key_size);
-    EVP_PKEY *own = ssl.PEM_read_bio_PrivateKey(bio, NULL, copy_password, (void *)password);
+    EVP_PKEY *private_key = ssl.PEM_read_bio_PrivateKey(bio, NULL, copy_password, (void *)password);
     ssl.BIO_free(bio);
-    if (!own) {
+    if (!private_key) {
         snprintf(reason, sizeof reason, "its private key cannot be read%s", password ? ", perhaps for a wrong password" : "");
         return 0;
     }
-    int works = ssl.SSL_CTX_use_PrivateKey(context->ctx, own) && ssl.SSL_CTX_check_private_key(context->ctx);
-    ssl.EVP_PKEY_free(own);
-    return works;
+    int ok = ssl.SSL_CTX_use_PrivateKey(context->ctx, private_key) && ssl.SSL_CTX_check_private_key(context->ctx);
+    ssl.EVP_PKEY_free(private_key);
+    return ok;
 }
 
 static PKCS12 *read_pkcs12(const void *file, size_t size) {
@@ -271,20 +271,20 @@ int martlet_tls_use_pkcs12(martlet_tls_context *context, const void *file, size_
     EVP_PKEY *key = NULL;
     X509 *certificate = NULL;
     STACK_OF(X509) *others = NULL;
-    int works = ssl.PKCS12_parse(store, password, &key, &certificate, &others);
+    int ok = ssl.PKCS12_parse(store, password, &key, &certificate, &others);
     ssl.PKCS12_free(store);
-    if (works && (!key || !certificate)) {
+    if (ok && (!key || !certificate)) {
         snprintf(reason, sizeof reason, "it has no certificate with a private key");
-        works = 0;
+        ok = 0;
     }
-    works = works && use_chain(context, certificate, 0);
-    for (int i = 0; works && others && i < ssl.OPENSSL_sk_num((OPENSSL_STACK *)others); i++)
-        works = use_chain(context, ssl.OPENSSL_sk_value((OPENSSL_STACK *)others, i), 1);
-    works = works && ssl.SSL_CTX_use_PrivateKey(context->ctx, key) && ssl.SSL_CTX_check_private_key(context->ctx);
+    ok = ok && use_chain(context, certificate, 0);
+    for (int i = 0; ok && others && i < ssl.OPENSSL_sk_num((OPENSSL_STACK *)others); i++)
+        ok = use_chain(context, ssl.OPENSSL_sk_value((OPENSSL_STACK *)others, i), 1);
+    ok = ok && ssl.SSL_CTX_use_PrivateKey(context->ctx, key) && ssl.SSL_CTX_check_private_key(context->ctx);
     if (key) ssl.EVP_PKEY_free(key);
     if (certificate) ssl.X509_free(certificate);
     free_certificates(others);
-    return works;
+    return ok;
 }
 
 int martlet_tls_trust_pem(martlet_tls_context *context, const void *text, size_t size) {
@@ -300,12 +300,12 @@ int martlet_tls_trust_pkcs12(martlet_tls_context *context, const void *file, siz
     EVP_PKEY *key = NULL;
     X509 *certificate = NULL;
     STACK_OF(X509) *others = NULL;
-    int works = ssl.PKCS12_parse(store, password, &key, &certificate, &others), count = 0;
+    int ok = ssl.PKCS12_parse(store, password, &key, &certificate, &others), count = 0;
     ssl.PKCS12_free(store);
-    if (works && certificate) count += trust(context, certificate, 0);
-    for (int i = 0; works && others && i < ssl.OPENSSL_sk_num((OPENSSL_STACK *)others); i++)
+    if (ok && certificate) count += trust(context, certificate, 0);
+    for (int i = 0; ok && others && i < ssl.OPENSSL_sk_num((OPENSSL_STACK *)others); i++)
         count += trust(context, ssl.OPENSSL_sk_value((OPENSSL_STACK *)others, i), 0);
-    if (works && count == 0) snprintf(reason, sizeof reason, "it has no certificate");
+    if (ok && count == 0) snprintf(reason, sizeof reason, "it has no certificate");
     if (key) ssl.EVP_PKEY_free(key);
     if (certificate) ssl.X509_free(certificate);
     free_certificates(others);
@@ -357,7 +357,7 @@ int martlet_tls_ciphers(martlet_tls_context *context, const char *older, const c
         && (!newer[0] || ssl.SSL_CTX_set_ciphersuites(context->ctx, newer));
 }
 
-/// Reads what `certificate` says; 0 if there is none.
+/// Extracts the fields of `certificate`. Returns 0 if it is NULL.
 static int describe(X509 *certificate, martlet_tls_certificate *found) {
     memset(found, 0, sizeof *found);
     struct tm end;
@@ -380,41 +380,41 @@ int martlet_tls_own_certificate(martlet_tls_context *context, martlet_tls_certif
 
 martlet_tls_session *martlet_tls_session_new(martlet_tls_context *context, int is_server, const char *host, int is_address) {
     ssl.ERR_clear_error();
-    SSL *one = ssl.SSL_new(context->ctx);
-    if (!one) return NULL;
+    SSL *connection = ssl.SSL_new(context->ctx);
+    if (!connection) return NULL;
     martlet_tls_session *session = calloc(1, sizeof *session);
     BIO *bio = session ? ssl.BIO_new(method) : NULL;
     if (!bio) {
-        ssl.SSL_free(one);
+        ssl.SSL_free(connection);
         free(session);
         return NULL;
     }
-    session->ssl = one;
+    session->ssl = connection;
     ssl.BIO_set_data(bio, session);
     ssl.BIO_set_init(bio, 1);
-    ssl.SSL_set_bio(one, bio, bio);
-    int works = 1;
+    ssl.SSL_set_bio(connection, bio, bio);
+    int ok = 1;
     if (is_server) {
-        ssl.SSL_set_accept_state(one);
-        ssl.SSL_set_options(one, SSL_OP_ENABLE_KTLS);
-        ssl.SSL_set_msg_callback(one, follow_key);
-        ssl.SSL_ctrl(one, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, session);
+        ssl.SSL_set_accept_state(connection);
+        ssl.SSL_set_options(connection, SSL_OP_ENABLE_KTLS);
+        ssl.SSL_set_msg_callback(connection, track_sequence);
+        ssl.SSL_ctrl(connection, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, session);
     } else {
-        ssl.SSL_set_connect_state(one);
-        if (host && is_address) works = ssl.X509_VERIFY_PARAM_set1_ip_asc(ssl.SSL_get0_param(one), host);
+        ssl.SSL_set_connect_state(connection);
+        if (host && is_address) ok = ssl.X509_VERIFY_PARAM_set1_ip_asc(ssl.SSL_get0_param(connection), host);
         if (host && !is_address) {
-            works = ssl.SSL_set1_host(one, host)
-                && ssl.SSL_ctrl(one, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)host);
+            ok = ssl.SSL_set1_host(connection, host)
+                && ssl.SSL_ctrl(connection, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)host);
         }
     }
-    if (works) return session;
+    if (ok) return session;
     martlet_tls_session_free(session);
     return NULL;
 }
 
 void martlet_tls_session_free(martlet_tls_session *session) {
     ssl.SSL_free(session->ssl);
-    forget_key(session);
+    clear_key(session);
     free(session->spilled);
     free(session);
 }
@@ -425,18 +425,18 @@ int martlet_tls_handshake(martlet_tls_session *session) {
     martlet_tls_certificate peer;
     if (result == 1) {
         if (!session->key_size) ssl.SSL_set_msg_callback(session->ssl, NULL);
-        // Nobody checks the certificate of a resumed session again.
+        // OpenSSL does not verify the certificate again when it resumes a session, so check its expiration here.
         if (!ssl.SSL_session_reused(session->ssl) || !martlet_tls_peer_certificate(session, &peer) || peer.end > time(NULL)) return 1;
         snprintf(reason, sizeof reason, "the certificate of the peer is refused: certificate has expired");
         return -1;
     }
     int error = ssl.SSL_get_error(session->ssl, result);
     if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) return 0;
-    // The result is there also if nobody asks for it, as without a check of the server.
+    // OpenSSL records a verification result even when verification is disabled. Ignore it in that case.
     int verifies = ssl.SSL_get_verify_mode(session->ssl) & SSL_VERIFY_PEER;
-    long refused = verifies ? ssl.SSL_get_verify_result(session->ssl) : X509_V_OK;
-    if (refused != X509_V_OK) {
-        snprintf(reason, sizeof reason, "the certificate of the peer is refused: %s", ssl.X509_verify_cert_error_string(refused));
+    long verify_result = verifies ? ssl.SSL_get_verify_result(session->ssl) : X509_V_OK;
+    if (verify_result != X509_V_OK) {
+        snprintf(reason, sizeof reason, "the certificate of the peer is refused: %s", ssl.X509_verify_cert_error_string(verify_result));
     }
     return -1;
 }
@@ -464,24 +464,24 @@ void martlet_tls_drain(martlet_tls_session *session, void *bytes) {
 
 size_t martlet_tls_read(martlet_tls_session *session, void *bytes, size_t capacity, int *end) {
     ssl.ERR_clear_error();
-    // The buffer stays while records follow each other. It goes with the read that finds no more bytes.
+    // Keep the read buffer across consecutive records. The read that finds no more input releases it.
     ssl.SSL_ctrl(session->ssl, SSL_CTRL_CLEAR_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
     size_t done = 0;
-    int count = 1, keeps = 1;
+    int count = 1, keeps_buffer = 1;
     while (done < capacity && count > 0) {
-        if (keeps && session->input_count == 0) {
+        if (keeps_buffer && session->input_count == 0) {
             ssl.SSL_ctrl(session->ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
-            keeps = 0;
+            keeps_buffer = 0;
         }
         count = ssl.SSL_read(session->ssl, (uint8_t *)bytes + done, (int)(capacity - done));
         if (count > 0) done += (size_t)count;
     }
     int error = count > 0 ? SSL_ERROR_NONE : ssl.SSL_get_error(session->ssl, count);
-    if (keeps) ssl.SSL_ctrl(session->ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
+    if (keeps_buffer) ssl.SSL_ctrl(session->ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
     switch (error) {
     case SSL_ERROR_NONE: *end = MARTLET_TLS_MORE; break;
-    // If the last bytes were no data, one more read lets the buffer go.
-    case SSL_ERROR_WANT_READ: *end = keeps && session->input_count == 0 ? MARTLET_TLS_MORE : MARTLET_TLS_DRAINED; break;
+    // If the last input was not application data, one more read is needed to release the buffer.
+    case SSL_ERROR_WANT_READ: *end = keeps_buffer && session->input_count == 0 ? MARTLET_TLS_MORE : MARTLET_TLS_DRAINED; break;
     case SSL_ERROR_WANT_WRITE: *end = MARTLET_TLS_DRAINED; break;
     case SSL_ERROR_ZERO_RETURN: *end = MARTLET_TLS_ENDED; break;
     default: *end = MARTLET_TLS_FAILED;
@@ -493,13 +493,13 @@ long martlet_tls_write(martlet_tls_session *session, const void *bytes, size_t c
     ssl.ERR_clear_error();
     session->target = target;
     session->target_count = 0;
-    session->target_room = room;
-    // What has no room is spilled, so that a write is never partial.
-    int works = ssl.SSL_write(session->ssl, bytes, (int)count) == (int)count;
-    session->target_room = 0;
+    session->target_capacity = room;
+    // Output that does not fit goes to the spill buffer, so a write is never partial.
+    int ok = ssl.SSL_write(session->ssl, bytes, (int)count) == (int)count;
+    session->target_capacity = 0;
     size_t written = session->target_count;
     session->target_count = 0;
-    return works ? (long)written : -1;
+    return ok ? (long)written : -1;
 }
 
 void martlet_tls_end(martlet_tls_session *session) {
@@ -512,27 +512,27 @@ int martlet_tls_peer_certificate(martlet_tls_session *session, martlet_tls_certi
 }
 
 int martlet_tls_refused_certificate(martlet_tls_session *session, martlet_tls_certificate *found) {
-    // The chain is there after a failed check, too.
+    // The chain is available even after verification fails.
     const OPENSSL_STACK *chain = (const OPENSSL_STACK *)ssl.SSL_get0_verified_chain(session->ssl);
     return chain && ssl.OPENSSL_sk_num(chain) > 0 && describe(ssl.OPENSSL_sk_value(chain, 0), found);
 }
 
 void martlet_tls_renew_key(martlet_tls_session *session) {
     ssl.ERR_clear_error();
-    forget_key(session);
-    // Only TLS 1.3 can. The next write tells the peer.
+    clear_key(session);
+    // Only TLS 1.3 supports KeyUpdate. The message is sent with the next write.
     ssl.SSL_key_update(session->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
     ssl.ERR_clear_error();
 }
 
 int martlet_tls_hand_over(martlet_tls_session *session, int socket) {
     if (!session->key_size || session->spilled_count > 0) return 0;
-    // Without a key the layer passes bytes on as they are, so a failure of the second call leaves the socket usable.
-    int works = setsockopt(socket, IPPROTO_TCP, TCP_ULP, "tls", sizeof "tls") == 0
+    // The kTLS layer passes data through until it has a key, so the socket stays usable if the second call fails.
+    int ok = setsockopt(socket, IPPROTO_TCP, TCP_ULP, "tls", sizeof "tls") == 0
         && setsockopt(socket, SOL_TLS, TLS_TX, &session->key, (socklen_t)session->key_size) == 0;
-    forget_key(session);
+    clear_key(session);
     ssl.SSL_set_msg_callback(session->ssl, NULL);
-    return works;
+    return ok;
 }
 
 int martlet_tls_end_in_kernel(int socket) {
@@ -542,12 +542,12 @@ int martlet_tls_end_in_kernel(int socket) {
         char bytes[CMSG_SPACE(1)];
     } type = {.head = {.cmsg_len = CMSG_LEN(1), .cmsg_level = SOL_TLS, .cmsg_type = TLS_SET_RECORD_TYPE}};
     *CMSG_DATA(&type.head) = SSL3_RT_ALERT;
-    struct iovec piece = {alert, sizeof alert};
-    struct msghdr message = {.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &type, .msg_controllen = sizeof type};
+    struct iovec vector = {alert, sizeof alert};
+    struct msghdr message = {.msg_iov = &vector, .msg_iovlen = 1, .msg_control = &type, .msg_controllen = sizeof type};
     return sendmsg(socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT) >= 0 || errno != EAGAIN;
 }
 
-// MARK: Digests of passwords
+// MARK: Password hashing
 
 static const EVP_MD *algorithm(int bits) { return bits == 128 ? ssl.EVP_md5() : bits == 512 ? ssl.EVP_sha512() : ssl.EVP_sha256(); }
 

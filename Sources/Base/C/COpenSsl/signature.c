@@ -1,4 +1,4 @@
-// Signatures of tokens by OpenSSL 3: see COpenSsl.h.
+// Token signature verification with OpenSSL 3. See COpenSsl.h.
 #include "COpenSsl.h"
 #include <dlfcn.h>
 #include <openssl/evp.h>
@@ -32,18 +32,18 @@ int martlet_verify(
     pthread_once(&once, load);
     if (!is_loaded) return 0;
     const unsigned char *start = key;
-    EVP_PKEY *known = crypto.d2i_PUBKEY(NULL, &start, (long)key_size);
+    EVP_PKEY *public_key = crypto.d2i_PUBKEY(NULL, &start, (long)key_size);
     EVP_MD_CTX *context = crypto.EVP_MD_CTX_new();
     EVP_PKEY_CTX *options = NULL;
     const EVP_MD *digest = bits == 512 ? crypto.EVP_sha512() : bits == 384 ? crypto.EVP_sha384() : crypto.EVP_sha256();
-    int works = known && context && crypto.EVP_DigestVerifyInit(context, &options, digest, NULL, known) == 1
+    int is_valid = public_key && context && crypto.EVP_DigestVerifyInit(context, &options, digest, NULL, public_key) == 1
         && (!is_pss
             || (crypto.EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) == 1
                 && crypto.EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST) == 1))
         && crypto.EVP_DigestVerify(context, signature, signature_size, bytes, count) == 1;
     crypto.EVP_MD_CTX_free(context);
-    crypto.EVP_PKEY_free(known);
-    // A wrong signature leaves an error that the next connection with TLS would take for its own.
+    crypto.EVP_PKEY_free(public_key);
+    // An invalid signature queues an error, which would be misattributed to the next TLS connection.
     crypto.ERR_clear_error();
-    return works;
+    return is_valid;
 }

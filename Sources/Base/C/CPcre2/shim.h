@@ -1,4 +1,4 @@
-// The header of the library, nothing else.
+// Exposes PCRE2 to Swift.
 #if !__has_include(<pcre2.h>)
 #error "pcre2.h is missing: install the Debian package libpcre2-dev, or run `make install-libraries`"
 #endif

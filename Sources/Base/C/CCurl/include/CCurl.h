@@ -1,4 +1,5 @@
-// HTTP and HTTPS requests by libcurl. The library is loaded by the first of them, so that a process that sends none does without it.
+// HTTP and HTTPS client based on libcurl. The library is loaded on the first request, so a process that sends no
+// requests does not need it.
 #ifndef MARTLET_CCURL_H
 #define MARTLET_CCURL_H
 
@@ -6,51 +7,53 @@
 
 typedef struct {
     const char *url;
-    /// The form that a POST request sends; NULL for a GET request.
+    /// The form body of a POST request, or NULL for a GET request.
     const char *form;
-    /// A line of the header, such as one with a password, or NULL.
+    /// An additional header line, such as Authorization, or NULL.
     const char *header;
-    /// A file in PEM with the certificates that are trusted; NULL for those of the system.
+    /// Path of a PEM file with the trusted certificates, or NULL for the system trust store.
     const char *trusted;
     int connect_timeout_ms;
     int timeout_ms;
-    /// A longer response counts as a failure.
+    /// Maximum response size in bytes. A larger response fails the request.
     size_t size_max;
 } martlet_web_request;
 
-/// `status` is the HTTP status, and `text` the response; after a failure `status` is 0, and `text` says why. `text` lives during the call.
+/// Receives the HTTP status and the response body. On failure, `status` is 0 and `text` is the error message. `text` is
+/// valid only during the call.
 typedef void (*martlet_web_handler)(void *argument, int status, const char *text, size_t size);
 
-/// Sends a request from a thread of its own, which calls `handler` once and ends. Copies what `request` has.
+/// Sends a request on a new thread, which calls `handler` once and exits. The contents of `request` are copied.
 void martlet_web_send(const martlet_web_request *request, martlet_web_handler handler, void *argument);
 
-/// A request whose bodies are streams. The functions get `argument`, and run on the calling thread.
+/// A request with streamed request and response bodies. The callbacks receive `argument` and run on the calling thread.
 typedef struct {
     const char *method;
     const char *url;
-    /// Lines of the header, each with a line break behind it.
+    /// Header lines, each terminated by a newline.
     const char *headers;
     /// As in `martlet_web_request`.
     const char *trusted;
-    /// The size of the body that `give` has; -1 without a body.
+    /// Size of the request body that `give` supplies, or -1 if there is no body.
     long long size;
-    /// Limit of the bytes that are sent in a second; 0 for none.
+    /// Upload rate limit in bytes per second, or 0 for no limit.
     long long rate;
-    /// The request fails when nothing has moved for so long.
+    /// The request fails if no data is transferred for this long.
     int timeout_seconds;
-    /// No proxy of the environment is used.
+    /// Whether to ignore the proxy environment variables.
     int is_direct;
     void *argument;
-    /// Copies up to `room` bytes of the body from `position` on. Returns their number; 0 ends the request.
+    /// Copies up to `room` bytes of the request body, starting at `position`. Returns the number of bytes copied, or 0
+    /// to abort the request.
     size_t (*give)(void *argument, long long position, void *bytes, size_t room);
-    /// Takes a line of the response's header, or a part of its body. 0 ends the request.
+    /// Receives a response header line or a chunk of the response body. Returns 0 to abort the request.
     int (*take)(void *argument, int is_header, const void *bytes, size_t count);
 } martlet_web_transfer;
 
 enum { MARTLET_WEB_FAILED = 0, MARTLET_WEB_UNTRUSTED = -1, MARTLET_WEB_REASON_SIZE = 256 };
 
-/// Sends a request and waits for its end. Connections are kept for later ones. Returns the HTTP status, or one of the two failures with a text
-/// in `reason`.
+/// Sends a request and blocks until it completes. Connections stay open for reuse. Returns the HTTP status, or
+/// MARTLET_WEB_FAILED or MARTLET_WEB_UNTRUSTED with an error message in `reason`.
 int martlet_web_perform(const martlet_web_transfer *transfer, char *reason);
 
 #endif

@@ -1,7 +1,7 @@
-// Functions of Linux that Swift cannot call itself.
+// Wrappers for Linux APIs that Swift cannot call directly.
 //
-// Each function is a thin layer without state. Errors are negative errno values in the result. The variable errno is not used,
-// since Swift code could change it.
+// Each function is a thin, stateless wrapper. Errors are returned as negative errno values rather than through `errno`,
+// which Swift code could overwrite.
 #ifndef MARTLET_CLINUX_H
 #define MARTLET_CLINUX_H
 
@@ -9,36 +9,36 @@
 #include <stddef.h>
 #include <stdbool.h>
 
-/// CRC-32C (Castagnoli) of `count` bytes. `crc` is the checksum of the bytes before, 0 for none. Uses the instruction of SSE 4.2 or
-/// ARMv8 if the processor has it, otherwise a table.
+/// Returns the CRC-32C (Castagnoli) of `count` bytes. `crc` is the checksum of the preceding bytes, or 0 to start. Uses
+/// the SSE 4.2 or ARMv8 CRC instruction if available, otherwise a lookup table.
 uint32_t martlet_crc32c(uint32_t crc, const void *bytes, size_t count);
 
-/// The implementation with a table, for tests and for processors without the instruction.
+/// The table-based implementation, for tests and for CPUs without a CRC instruction.
 uint32_t martlet_crc32c_table(uint32_t crc, const void *bytes, size_t count);
 
-/// Copies `count` mapped bytes to `target`. Returns -EIO after a SIGBUS: the disk has failed, or the file was truncated.
-/// `martlet_install_fault_handler` must be called once before.
+/// Copies `count` mapped bytes to `target`. Returns -EIO on SIGBUS, which means that the disk failed or the file was
+/// truncated. Call `martlet_install_fault_handler` once first.
 int martlet_copy_mapped(void *target, const void *source, size_t count);
 
-/// Returns 1 if `count` bytes of a mapping from `position` on are in memory, otherwise 0. A page that is being read counts as
-/// absent, unlike in cachestat.
+/// Returns 1 if the `count` mapped bytes at `position` are resident, otherwise 0. Unlike cachestat, this treats a page
+/// that is still being read from disk as not resident.
 int martlet_mapped_is_resident(void *base, size_t position, size_t count);
 
-/// Installs the SIGBUS handler of `martlet_copy_mapped`. Faults at other addresses have their default action.
+/// Installs the SIGBUS handler for `martlet_copy_mapped`. Other faults keep their default action.
 int martlet_install_fault_handler(void);
 
-/// Makes SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGFPE and SIGABRT write a log line to standard error before they end the process. Exit
-/// status and core dump stay the same.
+/// Logs a line to standard error before SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGFPE, or SIGABRT terminates the process.
+/// The exit status and core dump are preserved.
 void martlet_log_crashes(const char *version);
 
 /// Allocates a stack for the signal handler on the calling thread. Does nothing unless `martlet_log_crashes` was called.
 void martlet_use_crash_stack(void);
 
-/// Maps blocks from 256 KiB on each by itself, so that the system has their memory again as soon as they are freed, and they leave no holes
-/// between others.
+/// Makes malloc use a separate mapping for each allocation of 256 KiB or more. Such allocations return to the OS as
+/// soon as they are freed and do not fragment the heap.
 void martlet_map_large_blocks(void);
 
-/// Returns the pages of freed blocks to the system if they are more than `kept` bytes; 1 if there were any.
+/// Releases free heap pages to the OS if they exceed `kept` bytes. Returns 1 if any memory was released.
 int martlet_return_freed_memory(size_t kept);
 
 #include "children.h"

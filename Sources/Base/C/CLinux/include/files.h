@@ -10,7 +10,7 @@ typedef struct {
     int64_t size;
     int64_t modified_ms;
     int32_t is_directory;
-    /// The ids of the file system and of the file in it. All names of a file have the same.
+    /// The device and inode numbers, which are the same for all paths to a file.
     uint64_t device, inode;
 } martlet_attributes;
 
@@ -24,8 +24,8 @@ int martlet_make_directory(const char *path);
 int martlet_rename(const char *source, const char *target);
 /// Removes a file or an empty directory.
 int martlet_remove(const char *path);
-/// Locks the whole file for writing until this descriptor is closed (F_OFD_SETLK). It excludes other descriptors of this process,
-/// and other processes with POSIX locks, such as Kafka.
+/// Write-locks the whole file until this descriptor is closed (F_OFD_SETLK). The lock excludes other descriptors in
+/// this process, and other processes that use POSIX locks, such as Kafka.
 int martlet_lock(int descriptor);
 int martlet_unlock(int descriptor);
 int martlet_space(const char *path, int64_t *total, int64_t *free);
@@ -34,10 +34,10 @@ intptr_t martlet_read_at(int descriptor, void *target, size_t count, int64_t pos
 intptr_t martlet_write_at(int descriptor, const martlet_piece *pieces, int count, int64_t position);
 int martlet_sync_data(int descriptor);
 int martlet_sync_all(int descriptor);
-// syncfs of the file system of the descriptor. Kernels before 5.8 do not report failed writes.
+// Syncs the file system that contains the descriptor (syncfs). Kernels before 5.8 do not report write errors.
 int martlet_sync_disk(int descriptor);
 int martlet_sync_disk_reports(void);
-/// Gives the file the space of a range. Its size stays.
+/// Preallocates disk space for a range without changing the file size.
 int martlet_allocate(int descriptor, int64_t position, int64_t count);
 int martlet_truncate(int descriptor, int64_t size);
 
@@ -48,15 +48,15 @@ void martlet_unmap(void *base, size_t count);
 void martlet_give_back(void *base, size_t count);
 /// Removes the code of this program from the resident set.
 void martlet_give_back_code(void);
-/// Raises the limit of open files to the hard limit, and returns it.
+/// Raises the open file limit to the hard limit and returns the limit in effect.
 int64_t martlet_raise_open_files(void);
-/// Returns the number of processors that this thread may use. Those of a container or service can be fewer than the machine's.
+/// Returns the number of CPUs this thread may run on. A container or service may have fewer than the machine.
 int martlet_count_processors(void);
-/// Returns about the number of open files of this process: a little less if their numbers have gaps.
+/// Estimates the number of open files in this process. The estimate is low if the descriptor numbers have gaps.
 int64_t martlet_count_open_files(int64_t *limit);
 int martlet_will_need(int descriptor, int64_t position, int64_t count);
-/// Returns 1 if `count` bytes from `position` on are in the page cache or being read into it, otherwise 0; an error if the system
-/// cannot tell (cachestat, Linux 6.5). Costs much less than mincore.
+/// Returns 1 if the `count` bytes at `position` are in the page cache or being read into it, otherwise 0. Returns an
+/// error if cachestat (Linux 6.5) is unavailable. Much cheaper than mincore.
 int martlet_is_cached(int descriptor, int64_t position, int64_t count);
 
 /// An open directory.

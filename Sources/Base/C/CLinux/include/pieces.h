@@ -1,4 +1,5 @@
-// One piece of a gathered send or write, with the layout of iovec. A type of its own, which only this module declares for Swift.
+// One buffer of a vectored send or write, with the same layout as iovec. It is a separate type so that only this module
+// declares it to Swift.
 #ifndef MARTLET_PIECES_H
 #define MARTLET_PIECES_H
 

@@ -1,4 +1,4 @@
-// TCP sockets: nonblocking, closed on exec, without the delay of Nagle. Addresses in a form for Swift.
+// Nonblocking, close-on-exec TCP sockets with Nagle's algorithm disabled, and an address type that Swift can use.
 #ifndef MARTLET_SOCKETS_H
 #define MARTLET_SOCKETS_H
 
@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include "pieces.h"
 
-/// An address: 4 or 16 bytes in network order from the start of `high`; `family` is 4, 6, or 0 for none.
+/// A socket address. The 4 or 16 address bytes start at `high`, in network byte order. `family` is 4, 6, or 0 if unset.
 typedef struct {
     uint64_t high;
     uint64_t low;
@@ -18,18 +18,19 @@ typedef struct {
 /// The size of the buffer for `martlet_address_text`.
 #define MARTLET_ADDRESS_TEXT_MAX 64
 
-/// Resolves `host` (NULL: all interfaces if `passive`, otherwise loopback) to at most `max` addresses. Returns their number,
-/// -errno, or -(10000 - code) for a code of getaddrinfo, which is negative itself. With `numeric` no name server is used.
+/// Resolves `host` to at most `max` addresses. A NULL host means all interfaces if `passive` is set, otherwise
+/// loopback. Returns the address count, -errno, or -10000 plus the (negative) getaddrinfo error code. `numeric`
+/// disables DNS lookups.
 int martlet_resolve(const char *host, uint16_t port, int passive, int numeric, martlet_address *found, int max);
-/// Writes the numeric form of an address. An IPv4 address that is mapped into IPv6 has the form of IPv4.
+/// Formats an address numerically. IPv4-mapped IPv6 addresses are formatted as IPv4.
 int martlet_address_text(const martlet_address *address, char *text);
 
-/// With a backlog of 0 the port is in use, but no peer can connect.
+/// A backlog of 0 binds the port without listening, so no peer can connect.
 int martlet_listen(const martlet_address *address, int backlog, int only_ipv6);
-/// Stops a listening socket. Any thread may call.
+/// Shuts down a listening socket. May be called from any thread.
 void martlet_listen_end(int descriptor);
 int martlet_accept(int descriptor, martlet_address *peer);
-/// Begins to connect. The socket becomes writable when that has finished.
+/// Starts a nonblocking connect. The socket becomes writable when the attempt completes.
 int martlet_connect(const martlet_address *address);
 /// Returns the result of connecting, or the error of a failed connection: 0 or -errno.
 int martlet_socket_error(int descriptor);

@@ -1,4 +1,5 @@
-// Google's RE2 for Swift, which cannot call C++ by itself: an expression, whether it matches, and what is wrong with it.
+// A C wrapper for Google's RE2, because the Swift code cannot call C++ directly. It compiles and matches regular
+// expressions and reports syntax errors.
 
 #pragma once
 
@@ -9,15 +10,15 @@
 extern "C" {
 #endif
 
-/// Compiles an expression. `memory` bounds the bytes that it and its matching take. Returns NULL without memory; an expression that
-/// cannot be used has a problem.
+/// Compiles an expression. `memory` limits the bytes used for the compiled program and for matching. Returns NULL if
+/// allocation fails. Use `martlet_re2_problem` to check whether the expression is valid.
 void *_Nullable martlet_re2_new(const char *_Nullable text, size_t length, long memory);
 void martlet_re2_free(void *_Nullable expression);
 
-/// What is wrong with the expression, in Kafka's words; NULL if it can be used.
+/// Returns the compile error, worded as in Kafka, or NULL if the expression is valid.
 const char *_Nullable martlet_re2_problem(const void *_Nonnull expression);
 
-/// The number of its steps. A text takes at most so many for each byte.
+/// Returns the program size, which bounds the number of matching steps per input byte.
 int martlet_re2_size(const void *_Nonnull expression);
 
 /// Whether the whole of `text` matches.

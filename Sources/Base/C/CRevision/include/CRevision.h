@@ -1,9 +1,9 @@
-// The commit that the program was built from. A file of its own, so that another commit compiles nothing else.
+// The Git revision of this build. It is kept separate so that a new commit recompiles nothing else.
 
 #pragma once
 
-/// As `git describe --always --dirty` prints it; empty if the build did not know it.
+/// The output of `git describe --always --dirty`, or an empty string if the revision is unknown.
 const char *_Nonnull martlet_revision(void);
 
-/// Whether parts of the program are not optimized.
+/// Whether this is a quick build, in which some code is not optimized.
 int martlet_is_quick_build(void);

@@ -1,5 +1,8 @@
-"""Reads lines of `name TAB version TAB hex` from stdin, decodes and encodes each message with kafka-python, and prints
-what differs. The last line says how many messages were compared and how many kafka-python has no schema for."""
+"""Round-trips messages through kafka-python and prints any differences.
+
+Reads `name TAB version TAB hex` lines from stdin. The last output line counts the messages that were compared and those for
+which kafka-python has no schema.
+"""
 
 import importlib
 import pkgutil
@@ -42,7 +45,7 @@ def main():
         compared += 1
         try:
             problem = compare(cls, version, bytes.fromhex(data))
-        except Exception as error:  # Whatever it is, the messages differ
+        except Exception as error:  # Any exception is a mismatch.
             problem = repr(error)
         if problem:
             print(f"{name} v{version}: {problem}")
