@@ -1,8 +1,10 @@
-"""Persistent messages of 1 KB through quorum queues by AMQP, with confirms and acknowledgements: one node of Martlet, and in
-turns one of RabbitMQ if RABBITMQ names its `rabbitmq-server`. Both sync a message before they confirm it.
+"""Benchmarks AMQP quorum queues with persistent 1 KB messages, publisher confirms, and consumer acknowledgements.
 
-One connection publishes to the queues in turn, and another one consumes: at a steady rate, and as fast as the broker confirms
-with at most WINDOW messages unconfirmed.
+Runs one Martlet node, alternating with one RabbitMQ node if RABBITMQ is the path of `rabbitmq-server`. Both brokers fsync a
+message before confirming it.
+
+One connection publishes to the queues round-robin while another consumes. The publisher runs either at a fixed rate or as
+fast as the broker confirms, with at most WINDOW unconfirmed messages.
 """
 import os
 import pathlib
@@ -19,7 +21,7 @@ from measuring import BINARY, ROUNDS, free_port, resident, used
 
 RABBITMQ = os.environ.get("RABBITMQ")
 WINDOW, SECONDS = 1000, 4
-# Queues, and messages a second.
+# (queue count, messages per second)
 CASES = [(count, rate) for rate in (5000, 10**9) for count in (1, 50)]
 
 
@@ -31,15 +33,15 @@ def method(class_id, method_id, fields=b"", channel=1):
     return frame(1, struct.pack(">HH", class_id, method_id) + fields, channel)
 
 
-def short(text):
+def shortstr(text):
     return bytes([len(text)]) + text.encode()
 
 
-class Link:
-    """A connection with channel 1."""
+class Connection:
+    """An AMQP connection with channel 1 open."""
 
     def __init__(self, port):
-        self.socket, self.rest = socket.create_connection(("127.0.0.1", port)), b""
+        self.socket, self.buffer = socket.create_connection(("127.0.0.1", port)), b""
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.call(b"AMQP\0\0\x09\x01")
         self.call(method(10, 11, b"\0\0\0\0\x05PLAIN\0\0\0\x0c\0guest\0guest\x05en_US", 0))
@@ -47,15 +49,15 @@ class Link:
         self.call(method(20, 10, b"\0"))
 
     def methods(self):
-        """The payloads of the method frames that one read completes."""
+        """Reads from the socket once and returns the payloads of the complete method frames."""
         if not (received := self.socket.recv(1 << 20)):
             raise ConnectionError
-        data, position, found = self.rest + received, 0, []
+        data, position, found = self.buffer + received, 0, []
         while position + 7 <= len(data) and (end := position + 8 + int.from_bytes(data[position + 3:position + 7])) <= len(data):
             if data[position] == 1:
                 found.append(data[position + 7:end - 1])
             position = end
-        self.rest = data[position:]
+        self.buffer = data[position:]
         return found
 
     def call(self, frames):
@@ -66,89 +68,90 @@ class Link:
 
 
 def load(port, names, rate, seconds):
-    """Returns the number of messages, and the milliseconds that each has waited for its confirm."""
-    sender, taker = Link(port), Link(port)
-    sender.call(method(85, 10, b"\0"))
-    taker.call(method(60, 10, struct.pack(">IHB", 0, 300, 0)))
+    """Returns the number of messages published and their confirm latencies in milliseconds."""
+    publisher, consumer = Connection(port), Connection(port)
+    publisher.call(method(85, 10, b"\0"))
+    consumer.call(method(60, 10, struct.pack(">IHB", 0, 300, 0)))
     for name in names:
-        taker.call(method(50, 10, b"\0\0" + short(name) + b"\x02\0\0\0\x18\x0cx-queue-typeS\0\0\0\x06quorum"))
-        taker.call(method(60, 20, b"\0\0" + short(name) + b"\0\0\0\0\0\0"))
+        consumer.call(method(50, 10, b"\0\0" + shortstr(name) + b"\x02\0\0\0\x18\x0cx-queue-typeS\0\0\0\x06quorum"))
+        consumer.call(method(60, 20, b"\0\0" + shortstr(name) + b"\0\0\0\0\0\0"))
     content = frame(2, struct.pack(">HHQHB", 60, 0, 1000, 0x1000, 2)) + frame(3, os.urandom(1000))
-    publishes = [method(60, 40, b"\0\0\0" + short(name) + b"\0") + content for name in names]
-    began, sent, taken, unconfirmed, waits = time.monotonic(), 0, 0, {}, []
-    while (now := time.monotonic()) < began + seconds or unconfirmed or taken < sent:
-        due = min(int((now - began) * rate) - sent, WINDOW - len(unconfirmed)) if now < began + seconds else 0
+    publishes = [method(60, 40, b"\0\0\0" + shortstr(name) + b"\0") + content for name in names]
+    started, sent, consumed, unconfirmed, latencies = time.monotonic(), 0, 0, {}, []
+    while (now := time.monotonic()) < started + seconds or unconfirmed or consumed < sent:
+        due = min(int((now - started) * rate) - sent, WINDOW - len(unconfirmed)) if now < started + seconds else 0
         if due > 0:
-            sender.socket.sendall(b"".join(publishes[number % len(names)] for number in range(sent, sent + due)))
+            publisher.socket.sendall(b"".join(publishes[number % len(names)] for number in range(sent, sent + due)))
             unconfirmed |= dict.fromkeys(range(sent + 1, sent + due + 1), now)
             sent += due
-        readable = select.select([sender.socket, taker.socket], [], [], 0.001)[0]
-        for payload in sender.methods() if sender.socket in readable else []:
+        readable = select.select([publisher.socket, consumer.socket], [], [], 0.001)[0]
+        for payload in publisher.methods() if publisher.socket in readable else []:
             kind, tag, is_multiple = struct.unpack(">IQB", payload)
             assert kind == 60 << 16 | 80, payload
             for each in [each for each in unconfirmed if each <= tag] if is_multiple else [tag]:
-                waits.append((time.monotonic() - unconfirmed.pop(each)) * 1000)
-        if taker.socket in readable and (count := len(taker.methods())):
-            taken += count
-            taker.socket.sendall(method(60, 80, struct.pack(">QB", taken, 1)))
-    for link in sender, taker:
-        link.call(method(10, 50, b"\0\xc8\0\0\0\0\0", 0))
-    return sent, waits
+                latencies.append((time.monotonic() - unconfirmed.pop(each)) * 1000)
+        if consumer.socket in readable and (count := len(consumer.methods())):
+            consumed += count
+            consumer.socket.sendall(method(60, 80, struct.pack(">QB", consumed, 1)))
+    for connection in publisher, consumer:
+        connection.call(method(10, 50, b"\0\xc8\0\0\0\0\0", 0))
+    return sent, latencies
 
 
-def start(side, folder, port):
-    """Starts a broker whose environment names the folder."""
+def start(side, directory, port):
+    """Starts a broker. Its environment contains the directory path, which lets `processes` find it."""
     if side == "Martlet":
-        words, settings = [BINARY, "broker"], {
-            "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{free_port()}", "KAFKA_LOG_DIRS": f"{folder}/data",
+        args, settings = [BINARY, "broker"], {
+            "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{free_port()}", "KAFKA_LOG_DIRS": f"{directory}/data",
             "MARTLET_AMQP_LISTENERS": f"AMQP://127.0.0.1:{port}"}
     else:
-        words, settings = [RABBITMQ], {
-            "HOME": folder, "PATH": f"{os.path.dirname(RABBITMQ)}:{os.environ['PATH']}", "ERL_EPMD_ADDRESS": "127.0.0.1",
+        args, settings = [RABBITMQ], {
+            "HOME": directory, "PATH": f"{os.path.dirname(RABBITMQ)}:{os.environ['PATH']}", "ERL_EPMD_ADDRESS": "127.0.0.1",
             "ERL_EPMD_PORT": str(free_port()), "RABBITMQ_NODENAME": "bench@localhost", "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
-            "RABBITMQ_NODE_PORT": str(port), "RABBITMQ_DIST_PORT": str(free_port()), "RABBITMQ_MNESIA_BASE": folder,
-            "RABBITMQ_LOG_BASE": folder, "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins",
+            "RABBITMQ_NODE_PORT": str(port), "RABBITMQ_DIST_PORT": str(free_port()), "RABBITMQ_MNESIA_BASE": directory,
+            "RABBITMQ_LOG_BASE": directory, "RABBITMQ_ENABLED_PLUGINS_FILE": f"{directory}/plugins",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}"}
-    return subprocess.Popen(words, env=os.environ | settings, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    return subprocess.Popen(args, env=os.environ | settings, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-def processes(folder):
-    """Those that `start` has made for this folder; Erlang leaves a daemon behind."""
+def processes(directory):
+    """Returns the PIDs that `start` launched for this directory, including the daemon that Erlang leaves running."""
     found = []
     for path in pathlib.Path("/proc").glob("[0-9]*/environ"):
         try:
-            if folder.encode() in path.read_bytes():
+            if directory.encode() in path.read_bytes():
                 found.append(int(path.parent.name))
         except OSError:
             continue
     return found
 
 
-def turn(side, count, rate):
-    """Of a new broker: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
+def run_once(side, count, rate):
+    """Measures a fresh broker. Returns messages/s, CPU µs per message, resident and anonymous MiB, and p99 confirm latency."""
     port, names = free_port(), [f"q{number}" for number in range(count)]
-    # The disk has finished with the folder of the last turn.
+    # Flush the disk writes left over from the previous run.
     os.sync()
-    # Read from the disk, as after a boot. Straight from the linker the program lies in larger pieces, which the kernel maps whole.
+    # Evict the binary from the page cache, as after a reboot. A freshly linked binary is cached in larger chunks, which
+    # the kernel maps whole, inflating RSS.
     with open(BINARY, "rb") as program:
         os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        process = start(side, folder, port)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
+        process = start(side, directory, port)
         try:
             while True:
                 try:
-                    Link(port).socket.close()
+                    Connection(port).socket.close()
                     break
                 except ConnectionError:
                     assert process.poll() is None, f"{side} has ended"
                     time.sleep(0.1)
-            broker = max(processes(folder), key=resident)
+            broker = max(processes(directory), key=resident)
             load(port, names, rate, 1)
             before = used(broker)
             sent, waits = load(port, names, rate, SECONDS)
             return [sent / SECONDS, (used(broker) - before) * 1e6 / sent, *resident(broker), statistics.quantiles(waits, n=100)[98]]
         finally:
-            for each in processes(folder):
+            for each in processes(directory):
                 os.kill(each, signal.SIGKILL)
             process.wait()
 
@@ -158,7 +161,7 @@ def measure():
     print("| | messages/s | CPU µs a message | MiB resident | MiB of these without files | p99 of confirms, ms |")
     print("| --- |" + " ---: |" * 5)
     for count, rate in CASES:
-        rounds = [{side: turn(side, count, rate) for side in sides} for _ in range(ROUNDS)]
+        rounds = [{side: run_once(side, count, rate) for side in sides} for _ in range(ROUNDS)]
         for side in sides:
             speed, *others = map(statistics.median, zip(*(each[side] for each in rounds), strict=True))
             cells = [f"{speed:,.0f}", *(f"{other:.1f}" for other in others)]

@@ -1,8 +1,10 @@
-"""Old records in SeaweedFS and MinIO, on the same cores: GIGABYTES pass through a disk that keeps 256 MiB, and are read again.
-And PARTITIONS that get a new leader at once are read from the bucket.
+"""Benchmarks tiered storage against SeaweedFS and MinIO running on the same machine.
 
-A store and readers usually have machines of their own. So while producers are timed, these two have the last core, and the broker
-and the producer have the others.
+`bucket` writes GIGABYTES with 256 MiB of local retention and reads them back. `bucket-partitions` reads from remote storage
+after PARTITIONS partitions get a new leader at the same time.
+
+The object store and consumers normally run on other machines. While produce latency is measured, they are therefore pinned
+to the last core, and the broker and producer use the remaining cores.
 """
 import contextlib
 import json
@@ -33,10 +35,10 @@ CORES = sorted(os.sched_getaffinity(0))
 
 @contextlib.contextmanager
 def tiered(kind, *settings):
-    with tempfile.TemporaryDirectory() as folder:
-        store = stores.RealStore(kind, pathlib.Path(folder) / "store")
+    with tempfile.TemporaryDirectory() as directory:
+        store = stores.RealStore(kind, pathlib.Path(directory) / "store")
         key = [f"rsm.config.storage.aws.{pair}" for pair in (f"access.key.id={stores.KEY}", f"secret.access.key={stores.SECRET}")]
-        node = Node(f"{folder}/data", *store.settings, *key, *settings)
+        node = Node(f"{directory}/data", *store.settings, *key, *settings)
         try:
             node.start()
             node.store = store
@@ -52,7 +54,7 @@ def load(node, kind, topic, *arguments):
 
 @contextlib.contextmanager
 def pinned(process, cores):
-    """With all its threads, and those that they start."""
+    """Pins all current and future threads of a process to `cores`."""
     def pin(allowed):
         subprocess.run(["taskset", "-apc", ",".join(map(str, allowed)), str(process)], check=True, stdout=subprocess.DEVNULL)
 
@@ -63,43 +65,43 @@ def pinned(process, cores):
         pin(CORES)
 
 
-def beside_reader(node, topic):
-    """The p99 of a producer in microseconds, while 1.2 GB of `topic` are read at 200 MB/s from disks that nothing is cached of."""
+def p99_with_consumer(node, topic):
+    """Returns the p99 produce latency in microseconds while 1.2 GB of `topic` are read at 200 MB/s with a cold page cache."""
     node.stop()
     forget(pathlib.Path(node.folder).parent)
     node.start()
     load(node, "produce", "small", 1, 1, 65, 10, 100, 1000)
-    words = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
+    args = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
     with pinned(node.store.process.pid, CORES[-1:]), pinned(node.process.pid, CORES[:-1]), pinned(os.getpid(), CORES[:-1]):
-        reader = subprocess.Popen(["taskset", "-c", str(CORES[-1]), *words], stdout=subprocess.PIPE)
+        reader = subprocess.Popen(["taskset", "-c", str(CORES[-1]), *args], stdout=subprocess.PIPE)
         paced = load(node, "produce", "small", 1, 1, 65, 10, 5000, 1000)
         assert json.loads(reader.communicate()[0])["bytes"] >= 1.2e9
     return paced["p99"]
 
 
 def write(node):
-    """In ten parts, with a kill after each second one. Returns the most MiB that the disk has had after a part."""
-    most = 0
-    for part in range(10):
+    """Writes ten chunks, killing the broker after every second one. Returns the peak disk usage after a chunk, in MiB."""
+    peak_mib = 0
+    for chunk in range(10):
         load(node, "produce", "old", 4, 5, 65, 1000, int(GIGABYTES * 1e8 / BATCH) // 4 * 4 + 4, 0)
-        most = max(most, node.disk())
-        if part % 2:
+        peak_mib = max(peak_mib, node.disk())
+        if chunk % 2:
             node.process.kill()
             node.process.wait()
             node.start()
         while node.disk() > 450:
             time.sleep(0.2)
-    return most
+    return peak_mib
 
 
-def through(kind):
+def throughput(kind):
     with tiered(kind, "log.retention.check.interval.ms=1000") as node:
         node.command("topic", "create", "old", "-c", "remote.storage.enable=true", "-c", f"local.retention.bytes={256 << 20}")
-        began = time.monotonic()
-        most = write(node)
+        started = time.monotonic()
+        peak_mib = write(node)
         row(f"{kind}: {GIGABYTES:g} GB written and uploaded, with five kills: MB/s",
-            round(GIGABYTES * 1000 / (time.monotonic() - began)))
-        row(f"{kind}: MiB on the disk, at most / at the end", f"{most} / {node.disk()}")
+            round(GIGABYTES * 1000 / (time.monotonic() - started)))
+        row(f"{kind}: MiB on the disk, at most / at the end", f"{peak_mib} / {node.disk()}")
         forget(pathlib.Path(node.folder).parent)
         read = load(node, "fetch", "old", 1 << 20, int(GIGABYTES * 1e9), 0)
         row(f"{kind}: all read from the start: MB/s", round(read["bytes"] / read["seconds"] / 1e6))
@@ -107,12 +109,12 @@ def through(kind):
         for topic in ("local", "small"):
             node.command("topic", "create", topic)
         load(node, "produce", "local", 4, 5, 65, 1000, 20_000, 0)
-        pairs = [[beside_reader(node, topic) for topic in ("local", "old")] for _ in range(ROUNDS)]
+        pairs = [[p99_with_consumer(node, topic) for topic in ("local", "old")] for _ in range(ROUNDS)]
         local, old = (cell(side) for side in zip(*pairs, strict=True))
         row(f"{kind}: produce beside a reader at 200 MB/s of the disk / of the bucket: p99 us", f"{local} / {old}")
 
 
-def many(kind):
+def many_partitions(kind):
     with tiered(kind, "martlet.remote.roll.ms=60000") as node:
         settings = ["-c", "remote.storage.enable=true", "-c", "local.retention.ms=1", "--timeout", "300s"]
         node.command("topic", "create", "many", "--partitions", str(PARTITIONS), *settings)
@@ -124,7 +126,7 @@ def many(kind):
         while len(list(pathlib.Path(node.folder).glob("many-*/local-start-offset"))) < PARTITIONS:
             time.sleep(5)
         node.stop()
-        began = time.monotonic()
+        started = time.monotonic()
         node.start()
         consumer = Consumer({"bootstrap.servers": node.address, "group.id": "reader", "enable.auto.commit": False, "log_level": 0})
         consumer.assign([TopicPartition("many", partition, 0) for partition in range(PARTITIONS)])
@@ -132,9 +134,12 @@ def many(kind):
         while len(read) < PARTITIONS:
             read |= {message.partition() for message in consumer.consume(1000, 0.2) if message.error() is None}
         row(f"{kind}: from a start to a record of each of {PARTITIONS:,} partitions in the bucket: s",
-            round(time.monotonic() - began))
+            round(time.monotonic() - started))
         row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
         consumer.close()
 
 
-PARTS = {"bucket": lambda: [through(kind) for kind in KINDS], "bucket-partitions": lambda: [many(kind) for kind in KINDS]}
+PARTS = {
+    "bucket": lambda: [throughput(kind) for kind in KINDS],
+    "bucket-partitions": lambda: [many_partitions(kind) for kind in KINDS],
+}

@@ -1,5 +1,7 @@
-"""Delayed records on one node, of 100 bytes each: how late single ones are, a million that are due within one second, and ten
-million that wait. The topics have the time of the append as timestamp, so that lateness is that of the broker.
+"""Benchmarks delayed delivery of 100-byte records on one node.
+
+Measures how late records are delivered: individually, with a million due within one second, and with ten million pending.
+The topics use LogAppendTime, so the results include only the broker's lateness.
 """
 import os
 import random
@@ -24,44 +26,44 @@ def row(text, value):
     print(f"| {text} | {value} |", flush=True)
 
 
-def send(node, topic, dues):
-    """Returns the records a second."""
+def send(node, topic, due_times):
+    """Produces one delayed record per due time. Returns the rate in records per second."""
     node.command("topic", "create", topic, "-c", "message.timestamp.type=LogAppendTime")
     producer = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "linger.ms": 20, "log_level": 0,
                          "queue.buffering.max.messages": 1_000_000})
-    began, count = time.monotonic(), 0
-    for count, due in enumerate(dues, 1):
+    started, count = time.monotonic(), 0
+    for count, due in enumerate(due_times, 1):
         text = b"%d" % due
         producer.produce(topic, text.ljust(100), headers=[("martlet-deliver-at", text)])
         if count % 500_000 == 0:
             assert producer.flush(120) == 0
     assert producer.flush(120) == 0
-    return count / (time.monotonic() - began)
+    return count / (time.monotonic() - started)
 
 
 def lateness(node, topic, count):
-    """In milliseconds, sorted."""
-    words = [BINARY, "consume", topic, "--offset", "start", "-n", str(count), "-f", "%T %s\\n", "-b", node.address]
-    lines = subprocess.run(words, check=True, stdout=subprocess.PIPE).stdout.splitlines()
-    late = sorted(int(appeared) - int(due) for appeared, due in map(bytes.split, lines))
+    """Returns the median, p99, and maximum delivery lateness in milliseconds, formatted as a table cell."""
+    args = [BINARY, "consume", topic, "--offset", "start", "-n", str(count), "-f", "%T %s\\n", "-b", node.address]
+    lines = subprocess.run(args, check=True, stdout=subprocess.PIPE).stdout.splitlines()
+    late = sorted(int(appended) - int(due) for appended, due in map(bytes.split, lines))
     assert len(late) == count and late[0] >= 0
     return f"{late[count // 2]:,} / {late[count * 99 // 100]:,} / {late[-1]:,}"
 
 
-def singles(node, topic):
+def single_records(node, topic):
     first = now() + 2000
     send(node, topic, range(first, first + 200 * 37, 37))
     return lateness(node, topic, 200)
 
 
 def measure():
-    with tempfile.TemporaryDirectory() as folder:
-        node = Node(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        node = Node(directory)
         node.start()
         try:
-            # What others have written would delay the syncs.
+            # Flush other processes' dirty pages, which would slow the broker's fsyncs.
             os.sync()
-            row("200 single records: ms late, median / p99 / most", singles(node, "single"))
+            row("200 single records: ms late, median / p99 / most", single_records(node, "single"))
             first = now() + 5000 + BURST // 100
             send(node, "burst", (first + number * 1000 // BURST for number in range(BURST)))
             time.sleep(max(0, first + 5000 - now()) / 1000)
@@ -73,9 +75,9 @@ def measure():
             row("MiB of memory while they wait", round(node.memory("RssAnon")))
             node.stop()
             node.start()
-            began = time.monotonic()
+            started = time.monotonic()
             node.command("scheduled", "list")
-            row("seconds until they are counted after a restart", f"{time.monotonic() - began:.1f}")
+            row("seconds until they are counted after a restart", f"{time.monotonic() - started:.1f}")
             time.sleep(max(0, first - now()) / 1000)
             row("the first 150,000 of them: ms late", lateness(node, "pending", min(150_000, PENDING // 60)))
             row("MiB of memory meanwhile", round(node.memory("RssAnon")))

@@ -1,7 +1,7 @@
-// The floor for heartbeats: the least that any server must do to answer what thousands of members say every few seconds
-// (Heartbeat version 2, ConsumerGroupHeartbeat version 0). What came within 50 ms is received together and answered together,
-// with bytes that say that all is well; no group is looked up. Needs io_uring. Whole requests of at most 256 bytes, no limits,
-// no errors.
+// C baseline for heartbeats: the minimum work a server must do when thousands of group members send a heartbeat every
+// few seconds (Heartbeat v2, ConsumerGroupHeartbeat v0). Requests that arrive within 50 ms are handled as one batch and
+// get a success response without any group lookup. Requires io_uring. Each request must arrive whole and fit in 256
+// bytes. There are no limits and no error handling.
 //
 //     floor-heartbeats PORT
 #define _GNU_SOURCE
@@ -17,16 +17,16 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define ROOM 256
+#define BUFFER_SIZE 256
 
 static uint16_t get16(const char *at) { uint16_t v; memcpy(&v, at, 2); return be16toh(v); }
 static char *put16(char *at, uint16_t v) { v = htobe16(v); memcpy(at, &v, 2); return at + 2; }
 static char *put32(char *at, uint32_t v) { v = htobe32(v); memcpy(at, &v, 4); return at + 4; }
 
-// Behind the correlation id: no throttling, no error.
+// Writes the Heartbeat response after the correlation ID: no throttling and no error.
 static char *heartbeat(char *to) { return put16(put32(to, 0), 0); }
 
-// The same for the new protocol, with the id and the epoch that the member told, and an interval of 3 s.
+// Writes the ConsumerGroupHeartbeat response, which echoes the member ID and epoch and sets a 3 s interval.
 static char *consumer_heartbeat(char *to, const char *body) {
     const char *member = body + 1 + *(body + 1);
     size_t size = *member;
@@ -40,8 +40,8 @@ static char *consumer_heartbeat(char *to, const char *body) {
     return to;
 }
 
-// Answers the request in `frame`; the size of the answer.
-static size_t answer(const char *frame, char *to) {
+// Writes the response to the request in `frame` and returns its size.
+static size_t respond(const char *frame, char *to) {
     const char *body = frame + 4 + 8 + 2;
     if (get16(frame + 12) != 0xffff) body += get16(frame + 12);
     memcpy(to + 4, frame + 8, 4);
@@ -55,7 +55,7 @@ static void watch(int poller, int fd) {
     if (epoll_ctl(poller, EPOLL_CTL_ADD, fd, &event)) exit(1);
 }
 
-static void welcome(int poller, int listener) {
+static void accept_connection(int poller, int listener) {
     int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK), on = 1;
     if (fd < 0) return;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -63,20 +63,20 @@ static void welcome(int poller, int listener) {
 }
 
 static void serve(martlet_ring *ring, martlet_transfer *received, int count) {
-    static char answers[MARTLET_TRANSFERS_MAX][ROOM];
+    static char responses[MARTLET_TRANSFERS_MAX][BUFFER_SIZE];
     martlet_transfer sent[MARTLET_TRANSFERS_MAX];
-    int answered = 0;
+    int response_count = 0;
     if (martlet_ring_receive(ring, received, count)) exit(1);
     for (int i = 0; i < count; i++) {
         if (received[i].result > 0) {
-            size_t size = answer(received[i].bytes, answers[answered]);
-            sent[answered] = (martlet_transfer){answers[answered], size, received[i].socket, 0};
-            answered++;
+            size_t size = respond(received[i].bytes, responses[response_count]);
+            sent[response_count] = (martlet_transfer){responses[response_count], size, received[i].socket, 0};
+            response_count++;
         } else if (received[i].result != -EAGAIN) {
             close(received[i].socket);
         }
     }
-    if (answered && martlet_ring_send(ring, sent, answered)) exit(1);
+    if (response_count && martlet_ring_send(ring, sent, response_count)) exit(1);
 }
 
 int main(int count, char **arguments) {
@@ -91,14 +91,14 @@ int main(int count, char **arguments) {
     }
     watch(poller, listener);
     for (;;) {
-        static char rooms[MARTLET_TRANSFERS_MAX][ROOM];
+        static char buffers[MARTLET_TRANSFERS_MAX][BUFFER_SIZE];
         martlet_transfer received[MARTLET_TRANSFERS_MAX];
         struct epoll_event events[MARTLET_TRANSFERS_MAX];
         int ready = epoll_wait(poller, events, MARTLET_TRANSFERS_MAX, -1), readable = 0;
         for (int i = 0; i < ready; i++) {
             int fd = events[i].data.fd;
-            if (fd == listener) welcome(poller, listener);
-            else received[readable] = (martlet_transfer){rooms[readable], ROOM, fd, 0}, readable++;
+            if (fd == listener) accept_connection(poller, listener);
+            else received[readable] = (martlet_transfer){buffers[readable], BUFFER_SIZE, fd, 0}, readable++;
         }
         if (!readable) continue;
         serve(ring, received, readable);

@@ -1,14 +1,14 @@
-// The floor: the least that any server must do for the same load. It receives a Produce request (version 8, one batch
-// for one partition), checks the CRC of the batch, writes base offset and epoch into it, appends it to a file with one
-// write, and answers. It answers a Fetch request (version 11) with a head and a range of that file by sendfile.
+// C baseline: the minimum work a server must do for the benchmark load. For a Produce request (v8, one batch for one
+// partition), it verifies the CRC, sets the base offset and leader epoch, appends the batch to a file with one write,
+// and responds. For a Fetch request (v11), it sends a header and then a range of that file with sendfile.
 //
 //     floor PORT FILE RECORDS_PER_BATCH [FILES]
 //
-// With FILES a batch goes to the file FILE.N of its partition, without it there is FILE.0 alone; fetches are served from
-// that. The batches that are read back have the size of the first one, so that an offset is a position by arithmetic. One
-// thread, one epoll loop, no limits, no errors, no recovery: nothing that a broker is for.
+// With FILES, partition N is written to FILE.N; otherwise there is only FILE.0. Fetches always read FILE.0. Fetched
+// batches must be the same size as the first, so that a file position can be computed from an offset. The server is a
+// single-threaded epoll loop with none of a real broker's limits, error handling, or recovery.
 //
-// Built with -DWITH_TLS it speaks TLS, with the certificate and key in the file that FLOOR_KEY names.
+// Build with -DWITH_TLS to serve TLS. FLOOR_KEY is the path of a file with the certificate and private key.
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
@@ -24,14 +24,14 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define ROOM (16 << 20)
-#define SHARE (256 << 10)
+#define BUFFER_SIZE (16 << 20)
+#define SEND_BUDGET (256 << 10)
 
 struct peer {
     int fd;
     size_t have;
     char *in;
-    // What is left of an answer.
+    // The unsent part of the current response.
     char head[256];
     size_t head_size, head_sent;
     off_t body, body_end;
@@ -66,7 +66,7 @@ static void watch(struct peer *peer, int operation, uint32_t events) {
     if (epoll_ctl(poller, operation, peer->fd, &event)) die("epoll_ctl");
 }
 
-// Answers `topic`, whose name with its length stands at `topic`.
+// Copies the length-prefixed topic name at `topic` into the response.
 static char *put_topic(char *to, const char *topic) {
     size_t size = 2 + get16(topic);
     memcpy(to, topic, size);
@@ -100,9 +100,9 @@ static void fetch(struct peer *peer, char *at, uint32_t correlation) {
     char *topic = at + 4 + 4 + 4 + 4 + 1 + 4 + 4 + 4;
     char *partition = topic + 2 + get16(topic) + 4;
     int64_t offset = get64(partition + 8);
-    uint32_t most = get32(partition + 24);
+    uint32_t max_bytes = get32(partition + 24);
     peer->body = offset / records_per_batch * batch_size;
-    peer->body_end = peer->body + most < logs->end ? peer->body + most : logs->end;
+    peer->body_end = peer->body + max_bytes < logs->end ? peer->body + max_bytes : logs->end;
     char *to = put32(peer->head + 4, correlation);
     to = put32(put32(put16(put32(to, 0), 0), 0), 1);
     to = put_topic(to, topic);
@@ -118,9 +118,10 @@ static void fetch(struct peer *peer, char *at, uint32_t correlation) {
 #else
 static void begin_session(struct peer *peer) {}
 
-static ssize_t receive_some(struct peer *peer) { return recv(peer->fd, peer->in + peer->have, ROOM - peer->have, 0); }
+static ssize_t receive_some(struct peer *peer) { return recv(peer->fd, peer->in + peer->have, BUFFER_SIZE - peer->have, 0); }
 
-// Sends what is left, a share at a time; false when the kernel takes no more.
+// Sends the pending response, up to SEND_BUDGET body bytes per call. Returns 1 when done, 0 if the budget is spent or
+// the socket is full, or -1 on error.
 static int flush_peer(struct peer *peer) {
     while (peer->head_sent < peer->head_size) {
         int more = peer->body < peer->body_end ? MSG_MORE : 0;
@@ -129,13 +130,13 @@ static int flush_peer(struct peer *peer) {
         if (n < 0) return errno == EAGAIN ? 0 : -1;
         peer->head_sent += n;
     }
-    size_t share = SHARE;
+    size_t budget = SEND_BUDGET;
     while (peer->body < peer->body_end) {
-        if (!share) return 0;
+        if (!budget) return 0;
         size_t size = peer->body_end - peer->body;
-        ssize_t n = sendfile(peer->fd, logs->file, &peer->body, size < share ? size : share);
+        ssize_t n = sendfile(peer->fd, logs->file, &peer->body, size < budget ? size : budget);
         if (n < 0) return errno == EAGAIN ? 0 : -1;
-        share -= n;
+        budget -= n;
     }
     peer->head_size = peer->head_sent = 0;
     return 1;
@@ -148,7 +149,7 @@ static void drop(struct peer *peer) {
     free(peer);
 }
 
-// Handles the whole requests that have come; stops at one whose answer does not leave at once.
+// Handles the complete requests in the buffer. Stops when a response cannot be sent immediately.
 static void serve(struct peer *peer) {
     size_t used = 0;
     int done = flush_peer(peer);
@@ -178,13 +179,13 @@ static void receive(struct peer *peer) {
     serve(peer);
 }
 
-static void welcome(int listener) {
+static void accept_connection(int listener) {
     int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK), on = 1;
     if (fd < 0) return;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     struct peer *peer = calloc(1, sizeof *peer);
     peer->fd = fd;
-    peer->in = malloc(ROOM);
+    peer->in = malloc(BUFFER_SIZE);
     begin_session(peer);
     watch(peer, EPOLL_CTL_ADD, EPOLLIN);
 }
@@ -212,7 +213,7 @@ int main(int count, char **arguments) {
         int ready = epoll_wait(poller, events, 64, -1);
         for (int i = 0; i < ready; i++) {
             struct peer *peer = events[i].data.ptr;
-            if (!peer) welcome(listener);
+            if (!peer) accept_connection(listener);
             else if (events[i].events & EPOLLOUT) serve(peer);
             else receive(peer);
         }

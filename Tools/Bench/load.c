@@ -1,19 +1,20 @@
-// The load: Produce (version 8) or Fetch (version 11) requests over a few connections, at full speed or at a fixed rate.
-// Latencies count from the time at which a request was meant to be sent, so that a stall counts for all that wait.
+// Load generator: sends Produce (v8) or Fetch (v11) requests over a few connections, at full speed or at a fixed rate.
+// Latency is measured from the scheduled send time, so a stall affects every request that it delays (no coordinated
+// omission).
 //
 //     load produce PORT TOPIC CONNECTIONS IN_FLIGHT RECORDS_PER_BATCH RECORD_SIZE BATCHES RATE [PARTITIONS]
 //     load fetch   PORT TOPIC BYTES_MAX BYTES RATE_BYTES
 //     load e2e     PORT TOPIC COUNT RATE
 //
-// `e2e` sends single records of 100 bytes to a new topic at a fixed rate, while a parked fetch on a second connection
-// waits for them: the latency is from the intended sending to the arrival of the record.
+// `e2e` produces single 100-byte records to a new topic at a fixed rate while a second connection long-polls for them.
+// Its latency runs from the scheduled send time until the record is fetched.
 //
-// With PARTITIONS the batches go to that many, one after the other.
-// RATE is in batches a second over all connections, RATE_BYTES in bytes a second; 0 is as fast as it goes.
-// Prints one line of JSON: requests, bytes, seconds, refused batches, and latency percentiles in microseconds.
+// With PARTITIONS, batches are distributed round-robin over that many partitions.
+// RATE is in batches per second across all connections, and RATE_BYTES is in bytes per second; 0 means unlimited.
+// Prints one line of JSON: requests, bytes, seconds, rejected batches, and latency percentiles in microseconds.
 //
-// With LOAD_KEYS in the environment records have keys. With LOAD_TLS=whole the connections have TLS, and no certificate is
-// checked; with LOAD_TLS=small each 1,000 bytes are a record of TLS with a tiny one before it, as librdkafka sends them.
+// Set LOAD_KEYS to give the records keys. LOAD_TLS=whole enables TLS without certificate verification. LOAD_TLS=small
+// also mimics librdkafka by sending every 1,000 bytes as one TLS record preceded by a tiny one.
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
@@ -48,28 +49,28 @@ static double seconds(void) {
     return time.tv_sec + time.tv_nsec / 1e9;
 }
 
-// The session of each socket, with TLS.
+// TLS sessions, indexed by file descriptor.
 static SSL *sessions[1024];
 static int has_small_records;
 
-static void secure(int fd, const char *kind) {
+static void start_tls(int fd, const char *kind) {
     has_small_records = !strcmp(kind, "small");
     if (fd >= 1024) die("too many connections for TLS");
     sessions[fd] = SSL_new(SSL_CTX_new(TLS_client_method()));
-    // A request leaves at once. With a call for each small record, a server would mostly be measured as it wakes.
-    BIO *gathered = BIO_new(BIO_f_buffer());
-    BIO_set_write_buffer_size(gathered, 128 << 10);
-    SSL_set_bio(sessions[fd], BIO_new_socket(fd, 0), BIO_push(gathered, BIO_new_socket(fd, 0)));
+    // Send each request in one write. One write per small TLS record would mostly measure the server's wakeups.
+    BIO *buffered = BIO_new(BIO_f_buffer());
+    BIO_set_write_buffer_size(buffered, 128 << 10);
+    SSL_set_bio(sessions[fd], BIO_new_socket(fd, 0), BIO_push(buffered, BIO_new_socket(fd, 0)));
     if (SSL_connect(sessions[fd]) != 1) die("handshake");
-    // A read returns after a ticket, too.
+    // Make SSL_read return after a session ticket instead of blocking for application data.
     SSL_clear_mode(sessions[fd], SSL_MODE_AUTO_RETRY);
 }
 
 static SSL *session(int fd) { return fd < 1024 ? sessions[fd] : NULL; }
 
-// May answer 0 with TLS.
-static size_t receive_some(int fd, char *to, size_t most) {
-    ssize_t n = session(fd) ? SSL_read(session(fd), to, most) : recv(fd, to, most, 0);
+// May return 0 when TLS is enabled.
+static size_t receive_some(int fd, char *to, size_t limit) {
+    ssize_t n = session(fd) ? SSL_read(session(fd), to, limit) : recv(fd, to, limit, 0);
     if (n <= 0 && !(session(fd) && SSL_get_error(session(fd), n) == SSL_ERROR_WANT_READ)) die("recv");
     return n > 0 ? n : 0;
 }
@@ -80,7 +81,7 @@ static int dial(int port) {
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     if (connect(fd, (struct sockaddr *)&address, sizeof address)) die("connect");
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    if (getenv("LOAD_TLS")) secure(fd, getenv("LOAD_TLS"));
+    if (getenv("LOAD_TLS")) start_tls(fd, getenv("LOAD_TLS"));
     return fd;
 }
 
@@ -95,11 +96,11 @@ static char *put_name(char *at, const char *name) {
     return at + strlen(name);
 }
 
-static char *put_head(char *at, int key, int version, uint32_t correlation) {
+static char *put_header(char *at, int key, int version, uint32_t correlation) {
     return put_name(put32(put16(put16(at, key), version), correlation), "load");
 }
 
-// A batch of `count` records whose values are `size` random bytes, which no store can compress.
+// Builds a batch of `count` records. Each value is `size` random bytes, so the storage layer cannot compress it.
 static size_t make_batch(char *batch, int count, int size) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
@@ -128,17 +129,17 @@ static size_t make_batch(char *batch, int count, int size) {
 static float *latencies;
 static size_t latency_count, latency_max, refused;
 
-static void note(double latency) {
+static void record_latency(double latency) {
     if (latency_count < latency_max) latencies[latency_count++] = latency * 1e6;
 }
 
-static int rising(const void *a, const void *b) {
+static int compare_floats(const void *a, const void *b) {
     float x = *(const float *)a, y = *(const float *)b;
     return (x > y) - (x < y);
 }
 
 static void report(size_t requests, double bytes, double elapsed) {
-    qsort(latencies, latency_count, sizeof *latencies, rising);
+    qsort(latencies, latency_count, sizeof *latencies, compare_floats);
     double points[] = {50, 95, 99, 99.9, 100};
     const char *names[] = {"p50", "p95", "p99", "p999", "max"};
     printf("{\"requests\": %zu, \"bytes\": %.0f, \"seconds\": %.6f, \"refused\": %zu", requests, bytes, elapsed, refused);
@@ -149,37 +150,37 @@ static void report(size_t requests, double bytes, double elapsed) {
     printf("}\n");
 }
 
-struct line {
+struct conn {
     int fd;
     char in[65536];
     size_t have;
-    double meant[IN_FLIGHT_MAX];
+    double scheduled[IN_FLIGHT_MAX];
     uint32_t first, next;
 };
 
-// Takes the answers that have come, in order.
-static size_t take_answers(struct line *line) {
-    line->have += receive_some(line->fd, line->in + line->have, sizeof line->in - line->have);
-    size_t used = 0, taken = 0;
+// Reads the available responses in order and returns their count.
+static size_t read_responses(struct conn *conn) {
+    conn->have += receive_some(conn->fd, conn->in + conn->have, sizeof conn->in - conn->have);
+    size_t used = 0, completed = 0;
     double now = seconds();
-    while (line->have - used >= 4 && line->have - used >= 4 + get32(line->in + used)) {
-        char *frame = line->in + used;
-        if (get32(frame + 4) != line->first) die("answers out of order");
-        // The error code stands behind the name of the topic and the number of the partition.
+    while (conn->have - used >= 4 && conn->have - used >= 4 + get32(conn->in + used)) {
+        char *frame = conn->in + used;
+        if (get32(frame + 4) != conn->first) die("answers out of order");
+        // The error code follows the topic name and partition index.
         refused += get32(frame + 14 + (get32(frame + 12) >> 16) + 8) >> 16 != 0;
-        note(now - line->meant[line->first++ % IN_FLIGHT_MAX]);
+        record_latency(now - conn->scheduled[conn->first++ % IN_FLIGHT_MAX]);
         used += 4 + get32(frame);
-        taken++;
+        completed++;
     }
-    memmove(line->in, line->in + used, line->have - used);
-    line->have -= used;
-    return taken;
+    memmove(conn->in, conn->in + used, conn->have - used);
+    conn->have -= used;
+    return completed;
 }
 
 static void send_all(int fd, const char *bytes, size_t size) {
-    for (int piece = 0; size; piece++) {
-        size_t most = !has_small_records ? size : piece % 2 ? 1000 : 9;
-        ssize_t n = session(fd) ? SSL_write(session(fd), bytes, most < size ? most : size) : send(fd, bytes, size, MSG_NOSIGNAL);
+    for (int chunk = 0; size; chunk++) {
+        size_t limit = !has_small_records ? size : chunk % 2 ? 1000 : 9;
+        ssize_t n = session(fd) ? SSL_write(session(fd), bytes, limit < size ? limit : size) : send(fd, bytes, size, MSG_NOSIGNAL);
         if (n <= 0) die("send");
         bytes += n;
         size -= n;
@@ -188,46 +189,46 @@ static void send_all(int fd, const char *bytes, size_t size) {
 }
 
 static int produce(char **a) {
-    int port = atoi(a[0]), lines = atoi(a[2]), in_flight = atoi(a[3]), records = atoi(a[4]), size = atoi(a[5]);
+    int port = atoi(a[0]), conn_count = atoi(a[2]), in_flight = atoi(a[3]), records = atoi(a[4]), size = atoi(a[5]);
     size_t batches = atol(a[6]);
     double rate = atof(a[7]);
     size_t partitions = a[8] ? atol(a[8]) : 1;
     char *frame = malloc((size_t)records * (size + 32) + 4096);
-    char *body = put_head(frame + 4, 0, 8, 0);
+    char *body = put_header(frame + 4, 0, 8, 0);
     body = put32(put16(put16(body, -1), 1), 30000);
     body = put_name(put32(body, 1), a[1]);
     char *partition = put32(body, 1);
     body = put32(partition, 0);
     size_t batch = make_batch(body + 4, records, size);
     put32(body, batch);
-    size_t whole = body + 4 + batch - frame;
-    put32(frame, whole - 4);
-    struct line *line = calloc(lines, sizeof *line);
-    struct pollfd *polls = calloc(lines, sizeof *polls);
-    for (int i = 0; i < lines; i++) polls[i] = (struct pollfd){.fd = line[i].fd = dial(port), .events = POLLIN};
+    size_t frame_size = body + 4 + batch - frame;
+    put32(frame, frame_size - 4);
+    struct conn *conn = calloc(conn_count, sizeof *conn);
+    struct pollfd *polls = calloc(conn_count, sizeof *polls);
+    for (int i = 0; i < conn_count; i++) polls[i] = (struct pollfd){.fd = conn[i].fd = dial(port), .events = POLLIN};
     latencies = malloc((latency_max = batches) * sizeof *latencies);
     double start = seconds();
     size_t sent = 0, done = 0;
-    for (int turn = 0; done < batches; turn = (turn + 1) % lines) {
+    for (int current = 0; done < batches; current = (current + 1) % conn_count) {
         double due = rate > 0 ? start + sent / rate : 0;
-        struct line *to = &line[turn];
+        struct conn *to = &conn[current];
         if (sent < batches && to->next - to->first < (uint32_t)in_flight && seconds() >= due) {
-            to->meant[to->next % IN_FLIGHT_MAX] = due > 0 ? due : seconds();
+            to->scheduled[to->next % IN_FLIGHT_MAX] = due > 0 ? due : seconds();
             put32(frame + 8, to->next++);
             put32(partition, sent % partitions);
-            send_all(to->fd, frame, whole);
+            send_all(to->fd, frame, frame_size);
             sent++;
         }
         int full = sent == batches;
         if (!full) {
             full = 1;
-            for (int i = 0; i < lines; i++) full &= line[i].next - line[i].first >= (uint32_t)in_flight;
+            for (int i = 0; i < conn_count; i++) full &= conn[i].next - conn[i].first >= (uint32_t)in_flight;
         }
         double wait = rate > 0 && sent < batches ? start + sent / rate - seconds() : 0;
         struct timespec time = {.tv_nsec = wait > 0 ? (wait < 0.5 ? wait * 1e9 : 5e8) : 0};
-        if (ppoll(polls, lines, full ? NULL : &time, NULL) > 0)
-            for (int i = 0; i < lines; i++)
-                if (polls[i].revents) done += take_answers(&line[i]);
+        if (ppoll(polls, conn_count, full ? NULL : &time, NULL) > 0)
+            for (int i = 0; i < conn_count; i++)
+                if (polls[i].revents) done += read_responses(&conn[i]);
     }
     report(batches, (double)batches * batch, seconds() - start);
     return 0;
@@ -238,32 +239,32 @@ static void receive_all(int fd, size_t size, char *kept, size_t keep) {
     static char sink[1 << 20];
     for (size_t have = 0; have < size;) {
         char *to = have < keep ? kept + have : sink;
-        size_t most = have < keep ? keep - have : sizeof sink;
-        have += receive_some(fd, to, most < size - have ? most : size - have);
+        size_t limit = have < keep ? keep - have : sizeof sink;
+        have += receive_some(fd, to, limit < size - have ? limit : size - have);
     }
 }
 
-// Writes a Fetch request for everything from `offset` on; answers its size.
-static size_t make_fetch(char *frame, const char *topic, uint32_t correlation, int64_t offset, size_t most) {
-    char *to = put_head(frame + 4, 1, 11, correlation);
-    to = put8(put32(put32(put32(put32(to, -1), 500), 1), most), 0);
+// Writes a Fetch request starting at `offset` and returns its size.
+static size_t make_fetch(char *frame, const char *topic, uint32_t correlation, int64_t offset, size_t limit) {
+    char *to = put_header(frame + 4, 1, 11, correlation);
+    to = put8(put32(put32(put32(put32(to, -1), 500), 1), limit), 0);
     to = put32(put32(put32(to, 0), -1), 1);
     to = put_name(to, topic);
     to = put64(put64(put32(put32(put32(to, 1), 0), -1), offset), -1);
-    to = put16(put32(put32(to, most), 0), 0);
+    to = put16(put32(put32(to, limit), 0), 0);
     put32(frame, to - frame - 4);
     return to - frame;
 }
 
-// Takes the answer to a fetch; answers the offset behind its last record.
-static int64_t take_fetched(int fd, const char *topic, int64_t offset) {
-    static char answer[1 << 20];
-    size_t before = 22 + 2 + strlen(topic) + 8 + 34;
-    receive_all(fd, 4, answer, 4);
-    size_t size = get32(answer);
-    if (size < before || size > sizeof answer) die("answer of a wrong size");
-    receive_all(fd, size, answer, size);
-    for (char *at = answer + before; at + 61 <= answer + size; at += 12 + get32(at + 8)) {
+// Reads a Fetch response and returns the offset after its last record.
+static int64_t read_fetch_response(int fd, const char *topic, int64_t offset) {
+    static char response[1 << 20];
+    size_t header_size = 22 + 2 + strlen(topic) + 8 + 34;
+    receive_all(fd, 4, response, 4);
+    size_t size = get32(response);
+    if (size < header_size || size > sizeof response) die("answer of a wrong size");
+    receive_all(fd, size, response, size);
+    for (char *at = response + header_size; at + 61 <= response + size; at += 12 + get32(at + 8)) {
         uint64_t base;
         memcpy(&base, at, 8);
         offset = be64toh(base) + get32(at + 23) + 1;
@@ -275,36 +276,36 @@ static int end_to_end(char **a) {
     int port = atoi(a[0]);
     size_t count = atol(a[2]);
     double rate = atof(a[3]);
-    char frame[1024], question[512];
-    char *body = put_head(frame + 4, 0, 8, 0);
+    char frame[1024], request[512];
+    char *body = put_header(frame + 4, 0, 8, 0);
     body = put_name(put32(put32(put16(put16(body, -1), 1), 30000), 1), a[1]);
     body = put32(put32(body, 1), 0);
     size_t batch = make_batch(body + 4, 1, 100);
     put32(body, batch);
-    size_t whole = body + 4 + batch - frame;
-    put32(frame, whole - 4);
+    size_t frame_size = body + 4 + batch - frame;
+    put32(frame, frame_size - 4);
     int writer = dial(port), reader = dial(port);
-    double *meant = malloc(count * sizeof *meant), start = seconds();
+    double *scheduled = malloc(count * sizeof *scheduled), start = seconds();
     latencies = malloc((latency_max = count) * sizeof *latencies);
-    send_all(reader, question, make_fetch(question, a[1], 0, 0, 1 << 19));
+    send_all(reader, request, make_fetch(request, a[1], 0, 0, 1 << 19));
     struct pollfd polls[] = {{.fd = writer, .events = POLLIN}, {.fd = reader, .events = POLLIN}};
     char sink[65536];
     int64_t seen = 0;
     for (size_t sent = 0; (size_t)seen < count;) {
         double due = start + sent / rate, wait = due - seconds();
         if (sent < count && wait <= 0) {
-            meant[sent++] = due;
-            send_all(writer, frame, whole);
+            scheduled[sent++] = due;
+            send_all(writer, frame, frame_size);
             continue;
         }
         struct timespec time = {.tv_nsec = wait < 0.5 && sent < count ? wait * 1e9 : 5e8};
         if (ppoll(polls, 2, &time, NULL) <= 0) continue;
         if (polls[0].revents) receive_some(writer, sink, sizeof sink);
         if (!polls[1].revents) continue;
-        int64_t next = take_fetched(reader, a[1], seen);
+        int64_t next = read_fetch_response(reader, a[1], seen);
         double now = seconds();
-        while (seen < next) note(now - meant[seen++]);
-        send_all(reader, question, make_fetch(question, a[1], 1, seen, 1 << 19));
+        while (seen < next) record_latency(now - scheduled[seen++]);
+        send_all(reader, request, make_fetch(request, a[1], 1, seen, 1 << 19));
     }
     report(count, (double)count * batch, seconds() - start);
     return 0;
@@ -312,7 +313,7 @@ static int end_to_end(char **a) {
 
 static int fetch(char **a) {
     int port = atoi(a[0]), fd = dial(port);
-    size_t most = atol(a[2]);
+    size_t limit = atol(a[2]);
     double wanted = atof(a[3]), rate = atof(a[4]), got = 0;
     size_t requests = 0;
     int64_t offset = 0;
@@ -324,19 +325,19 @@ static int fetch(char **a) {
             double ahead = got / rate - (seconds() - start);
             if (ahead > 0) usleep(ahead * 1e6);
         }
-        size_t question = make_fetch(frame, a[1], requests, offset, most);
+        size_t request = make_fetch(frame, a[1], requests, offset, limit);
         double sent = seconds();
-        send_all(fd, frame, question);
-        // Head of the answer up to the records: 4 + 4 + 4+2+4+4 (22) + name + 4+4 + 2+8+8+8+4+4 + 4.
-        size_t before = 22 + 2 + strlen(a[1]) + 8 + 34 + 4;
+        send_all(fd, frame, request);
+        // Response size before the records: 4 + 4 + 4+2+4+4 (22) + name + 4+4 + 2+8+8+8+4+4 + 4.
+        size_t header_size = 22 + 2 + strlen(a[1]) + 8 + 34 + 4;
         receive_all(fd, 4, head, 4);
         size_t size = get32(head);
-        if (size < before - 4) die("answer too short");
-        // The records' first batches tell where to go on: read their heads from the stream.
-        receive_all(fd, before - 4, head + 4, before - 4);
-        size_t records = get32(head + before - 4), rest = size + 4 - before;
-        // A response without records and without an error: they are on their way from a bucket.
-        if (records != rest || get32(head + before - 38) >> 16) die("no records");
+        if (size < header_size - 4) die("answer too short");
+        // Parse the batch headers from the stream to find the next fetch offset.
+        receive_all(fd, header_size - 4, head + 4, header_size - 4);
+        size_t records = get32(head + header_size - 4), rest = size + 4 - header_size;
+        // An empty response without an error is valid: the broker is still reading the records from remote storage.
+        if (records != rest || get32(head + header_size - 38) >> 16) die("no records");
         while (rest >= 61) {
             char batch[61];
             receive_all(fd, 61, batch, 61);
@@ -352,7 +353,7 @@ static int fetch(char **a) {
             rest -= 61 + left;
         }
         receive_all(fd, rest, head, 0);
-        note(seconds() - sent);
+        record_latency(seconds() - sent);
         requests++;
     }
     report(requests, got, seconds() - start);

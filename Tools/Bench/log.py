@@ -1,4 +1,7 @@
-"""The log: many partitions, the fsync level, recovery. The slow disk is Tests/System/support/disk_faults.c, preloaded."""
+"""Benchmarks log storage: many partitions, fsync durability, and recovery.
+
+A slow disk is simulated by preloading Tests/System/support/disk_faults.c.
+"""
 import os
 import pathlib
 import shutil
@@ -24,18 +27,18 @@ DELAY_US = 5000
 
 
 class Node:
-    """A broker on a folder that stays when the process ends."""
+    """A broker whose data directory persists across restarts."""
 
     def __init__(self, environment=None, log_directories=1):
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
-        self.log_directories = ",".join(str(self.folder / f"data{number or ''}") for number in range(log_directories))
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
+        self.log_directories = ",".join(str(self.directory / f"data{number or ''}") for number in range(log_directories))
         self.environment = {**os.environ, **(environment or {})}
         self.port, self.admin = bench.free_port(), bench.free_port()
         self.process = None
 
     def start(self):
-        """Seconds to the first answer, and CPU seconds of the process until then."""
-        began = time.monotonic()
+        """Starts the broker. Returns the wall-clock and CPU seconds until its first response."""
+        started = time.monotonic()
         self.process = subprocess.Popen(
             [bench.BINARY, "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{self.port}",
              "--set", f"log.dirs={self.log_directories}",
@@ -46,7 +49,7 @@ class Node:
                 with socket.create_connection(("127.0.0.1", self.port)) as connection:
                     connection.sendall(bench.QUESTION)
                     if connection.recv(4):
-                        return time.monotonic() - began, self.cpu()
+                        return time.monotonic() - started, self.cpu()
             except OSError:
                 time.sleep(0.001)
 
@@ -54,10 +57,10 @@ class Node:
     memory = bench.Server.memory
 
     def command(self, *arguments, **options):
-        """Seconds that a command of the program takes."""
-        began = time.monotonic()
+        """Runs a `martlet` command and returns its duration in seconds."""
+        started = time.monotonic()
         subprocess.run([bench.BINARY, *arguments, "-b", f"127.0.0.1:{self.port}"], check=True, stderr=subprocess.DEVNULL, **options)
-        return time.monotonic() - began
+        return time.monotonic() - started
 
     def create(self, name, partitions, *configuration):
         extra = [part for pair in configuration for part in ("-c", pair)]
@@ -68,10 +71,10 @@ class Node:
         return {**bench.run_load("produce", self.port, *arguments), "cpu": self.cpu() - before}
 
     def stop(self):
-        began = time.monotonic()
+        started = time.monotonic()
         self.process.terminate()
         self.process.wait()
-        return time.monotonic() - began
+        return time.monotonic() - started
 
     def kill(self):
         self.process.kill()
@@ -80,16 +83,16 @@ class Node:
     def remove(self):
         if self.process.poll() is None:
             self.kill()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
 
 def many_partitions():
-    """Memory and starts with PARTITIONS partitions, each with a record."""
+    """Measures memory usage and startup time with PARTITIONS partitions of one record each."""
     node = Node()
     node.start()
-    began = time.monotonic()
+    started = time.monotonic()
     node.create("t", PARTITIONS)
-    row(f"{PARTITIONS:,} partitions: created, s", time.monotonic() - began)
+    row(f"{PARTITIONS:,} partitions: created, s", time.monotonic() - started)
     node.load("t", 4, 5, 1, 100, PARTITIONS, 0, PARTITIONS)
     row(f"{PARTITIONS:,} partitions, each written to: VmRSS MiB", node.memory()[0])
     row(f"{PARTITIONS:,} partitions: orderly stop, s", node.stop())
@@ -107,16 +110,19 @@ def many_partitions():
     node.remove()
 
 
-def life_of_partitions(count, log_directories=1):
-    """Seconds to create, stop, start and delete so many partitions, and the longest small produce while they are created."""
+def partition_lifecycle(count, log_directories=1):
+    """Times topic creation, shutdown, startup, and topic deletion with `count` partitions, in seconds.
+
+    Also returns the worst latency of a small produce to another topic during the creation.
+    """
     node = Node(log_directories=log_directories)
     node.start()
     node.create("other", 1)
-    waits, is_done = [], threading.Event()
+    latencies, is_done = [], threading.Event()
 
     def produce():
         while not is_done.is_set():
-            waits.append(node.command("produce", "other", input=b"x\n"))
+            latencies.append(node.command("produce", "other", input=b"x\n"))
 
     producer = threading.Thread(target=produce)
     producer.start()
@@ -125,36 +131,36 @@ def life_of_partitions(count, log_directories=1):
     producer.join()
     times = [created, node.stop(), node.start()[0], node.command("topic", "delete", "t", "--yes")]
     node.remove()
-    return times, max(waits)
+    return times, max(latencies)
 
 
 def growth():
-    """What ten times as many partitions cost, and a second log directory."""
-    (few, _), (many, wait), (parted, _) = (
-        life_of_partitions(*arguments) for arguments in [(PARTITIONS // 10,), (PARTITIONS,), (PARTITIONS, 2)])
-    for what, one, ten in zip(["created", "stopped in order", "started", "deleted"], few, many):
-        row(f"{PARTITIONS // 10:,} partitions: {what}, s", one)
-        row(f"{PARTITIONS:,} partitions: {what}, s", ten)
-        row(f"{PARTITIONS:,} partitions: {what}, times what a tenth takes", ten / one)
-    row(f"{PARTITIONS:,} partitions in two log directories: created, s", parted[0])
+    """Measures the effect of ten times as many partitions, and of a second log directory."""
+    (few, _), (many, wait), (two_directories, _) = (
+        partition_lifecycle(*arguments) for arguments in [(PARTITIONS // 10,), (PARTITIONS,), (PARTITIONS, 2)])
+    for operation, one, ten in zip(["created", "stopped in order", "started", "deleted"], few, many):
+        row(f"{PARTITIONS // 10:,} partitions: {operation}, s", one)
+        row(f"{PARTITIONS:,} partitions: {operation}, s", ten)
+        row(f"{PARTITIONS:,} partitions: {operation}, times what a tenth takes", ten / one)
+    row(f"{PARTITIONS:,} partitions in two log directories: created, s", two_directories[0])
     row("the longest command that produced a record elsewhere meanwhile, ms", wait * 1000)
 
 
 def scrapes():
-    """How long the pages of metrics take with PARTITIONS partitions, and what they do to small produces at 1,000/s."""
+    """Times the metrics endpoints with PARTITIONS partitions, and their effect on 1,000 small produce requests per second."""
     node = Node()
     node.start()
     for name, partitions in (("t", PARTITIONS), ("own", 1)):
         node.create(name, partitions)
-    pages = {path: [] for path in ("/metrics", "/metrics/kafka")}
+    endpoints = {path: [] for path in ("/metrics", "/metrics/kafka")}
     is_done = threading.Event()
 
     def scrape():
         while not is_done.wait(1):
-            for path, times in pages.items():
-                began = time.monotonic()
+            for path, times in endpoints.items():
+                started = time.monotonic()
                 urllib.request.urlopen(f"http://127.0.0.1:{node.admin}{path}").read()
-                times.append((time.monotonic() - began) * 1000)
+                times.append((time.monotonic() - started) * 1000)
 
     def produce():
         return bench.run_load("produce", node.port, "own", 1, 1, 1, 100, 10000, 1000)["p99"] / 1000
@@ -162,42 +168,42 @@ def scrapes():
     alone = [produce()]
     scraper = threading.Thread(target=scrape)
     scraper.start()
-    beside = [produce()]
+    with_scrapes = [produce()]
     is_done.set()
     scraper.join()
     alone.append(produce())
-    for path, times in pages.items():
+    for path, times in endpoints.items():
         row(f"{PARTITIONS:,} partitions: GET {path}, ms", times)
     row("small produces at 1,000/s: p99 ms", alone)
-    row("the same beside a scrape of both pages every second: p99 ms", beside)
+    row("the same beside a scrape of both pages every second: p99 ms", with_scrapes)
     node.remove()
 
 
 def large_records(kind):
-    """CPU for the same bytes in records of 1 MB and of 10 MB."""
+    """Compares the CPU cost of producing the same volume as 1 MB and as 10 MB records."""
     costs = {}
     for size in (1, 10):
         server = bench.Server(kind, 1, 700 << 20, settings=["message.max.bytes=20000000"])
         server.load("produce", 1, 1, 1, size * 1_000_000, 20 // size, 0)
-        done = server.load("produce", 1, 1, 1, size * 1_000_000, 600 // size, 0)
+        result = server.load("produce", 1, 1, 1, size * 1_000_000, 600 // size, 0)
         server.end()
-        assert done["refused"] == 0
-        costs[f"records of {size} MB: CPU s/GB"] = done["cpu"] / done["bytes"] * 1e9
+        assert result["refused"] == 0
+        costs[f"records of {size} MB: CPU s/GB"] = result["cpu"] / result["bytes"] * 1e9
     return costs
 
 
 def spread(partitions):
-    """CPU seconds per GB of 64 KiB batches over so many partitions: of the floor, of the broker."""
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
+    """Returns the CPU seconds per GB of the C baseline and the broker for 64 KiB batches spread over `partitions`."""
+    directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
     port = bench.free_port()
-    floor = subprocess.Popen([bench.TOOLS / "floor", str(port), folder / "log", str(RECORDS), str(partitions)])
+    baseline = subprocess.Popen([bench.TOOLS / "floor", str(port), directory / "log", str(RECORDS), str(partitions)])
     node = Node()
     node.start()
     node.create("bench", partitions)
     costs = []
     for side, target in [("floor", port), ("broker", node.port)]:
         server = bench.Server.__new__(bench.Server)
-        server.process, server.port = (floor if side == "floor" else node.process), target
+        server.process, server.port = (baseline if side == "floor" else node.process), target
         while True:
             try:
                 socket.create_connection(("127.0.0.1", target)).close()
@@ -206,32 +212,32 @@ def spread(partitions):
                 time.sleep(0.001)
         server.load("produce", 1, 1, RECORDS, 1000, partitions, 0, partitions)
         bench.settle(BATCHES * RECORDS * 1000 * 11 // 10)
-        done = server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0, partitions)
-        costs.append(done["cpu"] / done["bytes"] * 1e9)
-    floor.kill()
-    floor.wait()
+        result = server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0, partitions)
+        costs.append(result["cpu"] / result["bytes"] * 1e9)
+    baseline.kill()
+    baseline.wait()
     node.remove()
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
     return costs
 
 
 def round_robin():
-    """What 64 KiB batches cost spread over many partitions, beside a floor that writes to as many files."""
+    """Compares 64 KiB batches spread over many partitions with a C baseline that writes to the same number of files."""
     one, many = [], []
     for _ in range(bench.ROUNDS):
         one.append(spread(1))
         many.append(spread(PARTITIONS))
-    floor_one, broker_one = (statistics.median(costs) for costs in zip(*one))
-    floor_many, broker_many = (statistics.median(costs) for costs in zip(*many))
-    row("64 KiB batches to 1 partition: CPU s/GB", broker_one, floor_one)
-    row(f"64 KiB batches to {PARTITIONS:,} partitions: CPU s/GB", broker_many, floor_many)
+    baseline_one, broker_one = (statistics.median(costs) for costs in zip(*one))
+    baseline_many, broker_many = (statistics.median(costs) for costs in zip(*many))
+    row("64 KiB batches to 1 partition: CPU s/GB", broker_one, baseline_one)
+    row(f"64 KiB batches to {PARTITIONS:,} partitions: CPU s/GB", broker_many, baseline_many)
 
 
 def group_commit():
-    """Throughput at the fsync level with slow syncs: one producer, and 64."""
+    """Measures throughput with durability=fsync on a slow disk, for 1 and for 64 producers."""
     scratch = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
     node = Node()
-    disk = FaultyDisk(scratch, node.folder)
+    disk = FaultyDisk(scratch, node.directory)
     node.environment.update(disk.environment)
     node.start()
     node.create("t", 1, "durability=fsync")
@@ -251,7 +257,7 @@ def group_commit():
 
 
 def recovery():
-    """How fast a killed broker checks the segment that was not synced, with the file in the page cache."""
+    """Measures how fast the broker validates an unsynced segment after kill -9, with the file in the page cache."""
     node = Node()
     node.start()
     node.create("t", 1)

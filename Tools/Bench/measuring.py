@@ -1,7 +1,8 @@
-"""What all parts of `make bench` share: the programs that are measured, the load, and the table.
+"""Shared code for `make bench`: the servers under test, the load generator, and the results table.
 
-Broker CPU is what the kernel counts for the process (user and system). All sides get the same requests from the same load program
-on the same machine, in turns; the load runs on the same cores, so that throughput is that of the whole machine.
+Broker CPU is the user plus system time reported by the kernel. The servers run alternately on one machine and receive the
+same requests from the same load generator. The generator shares their cores, so throughput figures describe the whole
+machine. "floor" is the name of the C baseline.
 """
 import json
 import os
@@ -17,13 +18,13 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TOOLS = ROOT / ".build/bench"
 BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", ROOT / ".build/release/martlet"))
-# Another build of the program, which is measured beside it.
+# Path of another Martlet binary to compare against.
 OTHER = os.environ.get("OTHER")
-# The address of a broker of any make that runs on this machine; the column "other" is its then.
+# Address of any Kafka-compatible broker on this machine. Its results appear in the "other" column.
 PEER = os.environ.get("PEER")
 HAS_OTHER = bool(OTHER or PEER)
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
-# No further round begins if it would end after so many seconds.
+# Time budget per benchmark. A round is not started if it would exceed the budget.
 PART_SECONDS = 270
 QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"load"
 TICK = os.sysconf("SC_CLK_TCK")
@@ -49,10 +50,10 @@ def free_port():
 
 
 def settle(size):
-    """Makes all sides' turns begin alike: nothing is left to be written, and `size` bytes of free memory are at hand.
+    """Gives every run the same starting state: no dirty pages, and `size` bytes of free memory ready for use.
 
-    In a virtual machine the first touch of memory that the host has not given yet, or has taken back, costs seconds per
-    GB; a file of that size, written and removed, leaves memory that the page cache of the next turn can use.
+    In a virtual machine, first touching memory that the host has not yet backed, or has reclaimed, costs seconds per GB.
+    Writing and deleting a file of that size pre-faults memory for the next run's page cache.
     """
     os.sync()
     chunk = os.urandom(1 << 20)
@@ -64,34 +65,34 @@ def settle(size):
 
 
 def used(process):
-    """CPU seconds of the process so far."""
+    """Returns the CPU seconds that the process has used."""
     fields = pathlib.Path(f"/proc/{process}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / TICK
 
 
 def resident(process):
-    """Resident and anonymous memory of the process in MiB."""
+    """Returns the resident and anonymous memory of the process in MiB."""
     lines = pathlib.Path(f"/proc/{process}/status").read_text().splitlines()
     found = {line.split(":")[0]: int(line.split()[1]) for line in lines if line.startswith(("VmRSS", "RssAnon"))}
     return found["VmRSS"] / 1024, found["RssAnon"] / 1024
 
 
 def run_load(kind, port, topic, *arguments, **variables):
-    """What the load program says of its run. `variables` are added to its environment."""
-    words = [TOOLS / "load", kind, str(port), topic, *map(str, arguments)]
-    return json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables).stdout)
+    """Runs the load generator and returns its JSON report. `variables` are added to its environment."""
+    args = [TOOLS / "load", kind, str(port), topic, *map(str, arguments)]
+    return json.loads(subprocess.run(args, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables).stdout)
 
 
 def sides():
-    """What the parts with a floor measure in turns."""
+    """Returns the servers to compare in benchmarks that have a C baseline."""
     return ["floor", "other", "martlet"] if OTHER else ["floor", "martlet"]
 
 
 class Server:
-    """A floor program, or a broker with a topic, on a folder of its own."""
+    """A C baseline server, or a broker with one topic, running in its own temporary directory."""
 
     def __init__(self, kind, records=1, size=1 << 28, key=None, settings=()):
-        """`size` says how many bytes this turn will write. With the file `key`, which has a certificate, too, it speaks TLS."""
+        """`size` is the number of bytes this run will write. `key`, a file with a private key and certificate, enables TLS."""
         settle(size)
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
         self.port = free_port()
@@ -112,9 +113,9 @@ class Server:
             except OSError:
                 time.sleep(0.001)
         if not kind.startswith("floor"):
-            secure = ["-X", "security.protocol=SSL", "-X", f"ssl.ca.location={key}"] if key else []
+            tls_options = ["-X", "security.protocol=SSL", "-X", f"ssl.ca.location={key}"] if key else []
             subprocess.run([program, "topic", "create", "bench", "--partitions", "1", "--replication-factor", "1",
-                            "-b", f"127.0.0.1:{self.port}", *secure], check=True, capture_output=True)
+                            "-b", f"127.0.0.1:{self.port}", *tls_options], check=True, capture_output=True)
 
     def cpu(self):
         return used(self.process.pid)
@@ -133,13 +134,15 @@ class Server:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def rounds(turn, kinds=("martlet",)):
-    """Runs `turn(kind)` for all kinds in turns, ROUNDS times or until the time of a part is over, and prints a row for each figure
-    that it returns."""
-    results, began, count = {kind: {} for kind in kinds}, time.monotonic(), 0
-    while count == 0 or (count < ROUNDS and (time.monotonic() - began) / count * (count + 1) <= PART_SECONDS):
+def rounds(run_once, kinds=("martlet",)):
+    """Calls `run_once(kind)` for each kind alternately, for ROUNDS rounds or until the time budget is spent.
+
+    Prints one row for each metric that `run_once` returns.
+    """
+    results, started, count = {kind: {} for kind in kinds}, time.monotonic(), 0
+    while count == 0 or (count < ROUNDS and (time.monotonic() - started) / count * (count + 1) <= PART_SECONDS):
         for kind in kinds:
-            for key, value in turn(kind).items():
+            for key, value in run_once(kind).items():
                 results[kind].setdefault(key, []).append(value)
         count += 1
     for key, values in results[kinds[-1]].items():
@@ -147,7 +150,7 @@ def rounds(turn, kinds=("martlet",)):
 
 
 def head():
-    """Prints the machine and the head of the table, which is the same for all parts."""
+    """Prints the machine description and the table header that all benchmarks share."""
     model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "")
     print(f"{os.cpu_count()} cores ({model}), Linux {platform.release()}; medians (lowest to highest) of up to {ROUNDS} rounds.\n")
     columns = ["figure", "floor", "other", "martlet", "to the floor", "to the other"]
@@ -162,18 +165,18 @@ def number(value):
 def cell(values):
     if not values:
         return ""
-    middle = number(statistics.median(values))
-    return middle if len(values) == 1 else f"{middle} ({number(min(values))} to {number(max(values))})"
+    median = number(statistics.median(values))
+    return median if len(values) == 1 else f"{median} ({number(min(values))} to {number(max(values))})"
 
 
-def row(figure, martlet, floor=None, other=None):
-    """Prints a row of the table. Each side has the values of its rounds, or one value."""
+def row(metric, martlet, floor=None, other=None):
+    """Prints a table row. Each server's argument is a single value or a list with one value per round."""
     martlet, floor, other = ([side] if isinstance(side, (int, float)) else side for side in (martlet, floor, other))
 
     def ratio(side):
         return f"{statistics.median(martlet) / statistics.median(side):.2f}" if side and statistics.median(side) else ""
 
-    cells = [figure, cell(floor), cell(other), cell(martlet), ratio(floor), ratio(other)]
+    cells = [metric, cell(floor), cell(other), cell(martlet), ratio(floor), ratio(other)]
     if not HAS_OTHER:
         cells = [cells[column] for column in (0, 1, 3, 4)]
     print(f"| {' | '.join(cells)} |", flush=True)

@@ -1,9 +1,9 @@
-"""Martlet in turns with any other broker of the protocol that runs on this machine, with librdkafka as the load and acks=all.
+"""Compares Martlet with another Kafka-compatible broker on this machine, in alternating runs with librdkafka and acks=all.
 
     PEER=127.0.0.1:9092 PEER_PID=1234 make bench PART=peer
 
-The other broker gets topics whose names begin with martlet-bench-, with one replica, and they are deleted afterwards. A first
-round does not count, since a JVM needs it to compile.
+Creates single-replica topics named martlet-bench-* on the other broker and deletes them afterward. The first round is
+discarded as JIT warm-up for a JVM broker.
 """
 import os
 import random
@@ -22,7 +22,7 @@ MEGABYTES = int(os.environ.get("MEGABYTES", "1000"))
 KEYED, SINGLES_RATE, SINGLES_SECONDS = 2000 * MEGABYTES, 2000, 10
 
 
-class Side:
+class Broker:
     def __init__(self, address, process):
         self.settings, self.process = {"bootstrap.servers": address, "log_level": 3}, process
         self.admin = AdminClient(self.settings | {"log_level": 0})
@@ -35,8 +35,8 @@ class Side:
         return name
 
     def delete(self):
-        for done in self.admin.delete_topics(self.topics).values() if self.topics else []:
-            done.result()
+        for future in self.admin.delete_topics(self.topics).values() if self.topics else []:
+            future.result()
         self.topics = []
 
     def consumer(self, topic):
@@ -58,74 +58,75 @@ class Side:
         assert producer.flush(300) == 0 and not failures, failures[:1]
 
     def measure(self, work):
-        """CPU seconds of the broker, and seconds."""
-        cpu, began = used(self.process), time.monotonic()
+        """Runs `work` and returns the broker's CPU seconds and the elapsed seconds."""
+        cpu, started = used(self.process), time.monotonic()
         work()
-        return used(self.process) - cpu, time.monotonic() - began
+        return used(self.process) - cpu, time.monotonic() - started
 
 
-def read(consumer, count, each=None):
+def read(consumer, count, on_message=None):
     while count > 0:
-        messages = consumer.consume(1 if each else 10_000, 30 if each else 0.1)
-        assert messages or not each, "no record for 30 s"
+        messages = consumer.consume(1 if on_message else 10_000, 30 if on_message else 0.1)
+        assert messages or not on_message, "no record for 30 s"
         for message in messages:
             if message.error():
                 raise KafkaException(message.error())
-            if each:
-                each(message)
+            if on_message:
+                on_message(message)
         count -= len(messages)
     consumer.close()
 
 
-def batches(side):
-    topic, value, count = side.create(1), os.urandom(1000), MEGABYTES * 1000
-    cpu, seconds = side.measure(lambda: side.produce(topic, ((None, value) for _ in range(count)), batch_size=65536, linger_ms=5))
+def batches(broker):
+    topic, value, count = broker.create(1), os.urandom(1000), MEGABYTES * 1000
+    cpu, seconds = broker.measure(
+        lambda: broker.produce(topic, ((None, value) for _ in range(count)), batch_size=65536, linger_ms=5))
     os.sync()
-    reading, _ = side.measure(lambda: read(side.consumer(topic), count))
+    reading, _ = broker.measure(lambda: read(broker.consumer(topic), count))
     return {"batches of 64 KiB: CPU s/GB": cpu / MEGABYTES * 1000, "batches of 64 KiB: MB/s": MEGABYTES / seconds,
             "reading them: CPU s/GB": reading / MEGABYTES * 1000}
 
 
-def keyed(side):
-    topic, values = side.create(100), [random.randbytes(100).hex().encode() for _ in range(1000)]
+def keyed(broker):
+    topic, values = broker.create(100), [random.randbytes(100).hex().encode() for _ in range(1000)]
     records = ((b"%d" % number, values[number % 1000]) for number in range(KEYED))
-    cpu, seconds = side.measure(lambda: side.produce(topic, records, compression_type="lz4", linger_ms=5))
+    cpu, seconds = broker.measure(lambda: broker.produce(topic, records, compression_type="lz4", linger_ms=5))
     name = f"{KEYED:,} records of 200 bytes with keys, 100 partitions, lz4"
     return {f"{name}: CPU s": cpu, f"{name}: MB/s": KEYED * 200 / seconds / 1e6}
 
 
-def singles(side):
-    topic, count, delays = side.create(1), SINGLES_RATE * SINGLES_SECONDS, []
+def single_records(broker):
+    topic, count, latencies = broker.create(1), SINGLES_RATE * SINGLES_SECONDS, []
 
     def paced():
-        began = time.monotonic()
+        started = time.monotonic()
         for number in range(count):
-            time.sleep(max(0, began + number / SINGLES_RATE - time.monotonic()))
+            time.sleep(max(0, started + number / SINGLES_RATE - time.monotonic()))
             yield None, b"%-100r" % time.monotonic()
 
-    def note(message):
-        delays.append((time.monotonic() - float(message.value())) * 1000)
+    def record_latency(message):
+        latencies.append((time.monotonic() - float(message.value())) * 1000)
 
     def work():
-        reader = threading.Thread(target=read, args=(side.consumer(topic), count, note))
+        reader = threading.Thread(target=read, args=(broker.consumer(topic), count, record_latency))
         reader.start()
-        side.produce(topic, paced(), linger_ms=0, socket_nagle_disable=True)
+        broker.produce(topic, paced(), linger_ms=0, socket_nagle_disable=True)
         reader.join()
 
-    cpu, _ = side.measure(work)
-    assert len(delays) == count
-    # The first second has the clients' connecting.
-    points = statistics.quantiles(delays[SINGLES_RATE:], n=100)
+    cpu, _ = broker.measure(work)
+    assert len(latencies) == count
+    # Skip the first second, which includes connection setup.
+    percentiles = statistics.quantiles(latencies[SINGLES_RATE:], n=100)
     return {f"{SINGLES_RATE:,} single records a second for {SINGLES_SECONDS} s, written and read: CPU s": cpu,
-            "from sending to reading: p50 ms": points[49], "from sending to reading: p99 ms": points[98]}
+            "from sending to reading: p50 ms": percentiles[49], "from sending to reading: p99 ms": percentiles[98]}
 
 
-def turn(side):
+def run_once(broker):
     settle(MEGABYTES * 1_500_000)
     try:
-        return batches(side) | keyed(side) | singles(side) | {"memory after it: MiB": resident(side.process)[0]}
+        return batches(broker) | keyed(broker) | single_records(broker) | {"memory after it: MiB": resident(broker.process)[0]}
     finally:
-        side.delete()
+        broker.delete()
 
 
 def compare():
@@ -134,10 +135,10 @@ def compare():
         sys.exit("the part peer needs a broker that runs on this machine: give its address in PEER, and its process id in PEER_PID")
     server = Server("martlet")
     try:
-        sides = {"other": Side(PEER, int(process)), "martlet": Side(f"127.0.0.1:{server.port}", server.process.pid)}
-        for side in sides.values():
-            turn(side)
-        rounds(lambda kind: turn(sides[kind]), list(sides))
+        brokers = {"other": Broker(PEER, int(process)), "martlet": Broker(f"127.0.0.1:{server.port}", server.process.pid)}
+        for broker in brokers.values():
+            run_once(broker)
+        rounds(lambda kind: run_once(brokers[kind]), list(brokers))
     finally:
         server.end()
 

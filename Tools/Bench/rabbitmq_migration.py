@@ -22,10 +22,10 @@ import celery
 import pika
 from measuring import BINARY, ROOT, free_port
 
-JOBS, LETTERS = int(os.environ.get("JOBS", "10000")), 50
+JOBS, DEAD_LETTERS = int(os.environ.get("JOBS", "10000")), 50
 PASSWORD = "open-sesame"
-# Each hundredth job fails once, and is tried again by its worker. The old workers are slow until the publishers have moved, so
-# that their queue is long then.
+# Every hundredth job fails once and is retried by its worker. The old workers run slowly until the publishers switch
+# over, so that RabbitMQ still has a backlog at that point.
 APPLICATION = """
 import os, time, celery
 app = celery.Celery("shop")
@@ -56,27 +56,27 @@ rabbitmqctl set_parameter shovel copy '{{"src-uri": "amqp://", "src-queue": "in"
 """
 
 
-def until(condition, what, seconds=600):
+def until(condition, description, seconds=600):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        assert time.monotonic() < deadline, f"not within {seconds} s: {description}"
         time.sleep(0.2)
 
 
-def listens(port):
+def is_listening(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def block(name):
+def documented_commands(name):
     return re.search(rf"```sh evening-{name}\n(.*?)```", (ROOT / "Docs/rabbitmq.md").read_text(), re.DOTALL)[1]
 
 
-class Evening:
+class Migration:
     def __init__(self, folder, stack):
         self.folder, self.stack = folder, stack
         first = int(os.environ.get("RABBITMQ_PORT", "0"))
-        self.old_port, distribution, self.names_port = range(first, first + 3) if first else [free_port() for _ in range(3)]
+        self.old_port, distribution, self.epmd_port = range(first, first + 3) if first else [free_port() for _ in range(3)]
         self.new_port, kafka = free_port(), free_port()
         self.old, self.new = (f"amqp://shop:{PASSWORD}@127.0.0.1:{port}/shop" for port in (self.old_port, self.new_port))
         (folder / "bin").mkdir()
@@ -87,7 +87,7 @@ class Evening:
         loopback = "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none +sbwtdcpu none +sbwtdio none"
         self.variables = os.environ | {
             "HOME": str(folder), "PATH": ":".join(map(str, paths)), "OLD": self.old, "NEW": self.new, "LANG": "C.UTF-8",
-            "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(self.names_port), "RABBITMQ_NODENAME": "evening@localhost",
+            "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(self.epmd_port), "RABBITMQ_NODENAME": "evening@localhost",
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1", "RABBITMQ_NODE_PORT": str(self.old_port),
             "RABBITMQ_DIST_PORT": str(distribution), "RABBITMQ_MNESIA_BASE": str(folder), "RABBITMQ_LOG_BASE": str(folder),
             "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": loopback,
@@ -97,7 +97,7 @@ class Evening:
                         " --set martlet.management.listener= --set martlet.admin.listener=")
 
     def start(self, name, command):
-        """The process and its children end with the script."""
+        """Starts a background process. It and its children are killed when the script exits."""
         with open(self.folder / f"{name}.log", "w") as log:
             process = subprocess.Popen(["bash", "-c", command], cwd=self.folder, env=self.variables, stdout=log, stderr=log,
                                        stdin=subprocess.DEVNULL, start_new_session=True)
@@ -121,11 +121,11 @@ class Evening:
         return [line.split() for line in (self.folder / "done.txt").read_text().splitlines()]
 
     def start_rabbitmq(self):
-        # Erlang would start this as a daemon, which nobody ends.
+        # Start epmd explicitly. Erlang would otherwise start it as a daemon that outlives this script.
         self.start("epmd", "epmd")
-        until(lambda: listens(self.names_port), "epmd listens", 30)
+        until(lambda: is_listening(self.epmd_port), "epmd listens", 30)
         self.start("rabbitmq", '"$RABBITMQ"')
-        until(lambda: listens(self.old_port), "RabbitMQ listens", 180)
+        until(lambda: is_listening(self.old_port), "RabbitMQ listens", 180)
         self.run(PREPARATION)
         with pika.BlockingConnection(pika.URLParameters(self.old)) as connection:
             channel = connection.channel()
@@ -134,12 +134,12 @@ class Evening:
             for name, kind in [("invoices", "quorum"), ("failed", "quorum"), ("events", "stream")]:
                 channel.queue_declare(name, durable=True, arguments={"x-queue-type": kind})
             channel.queue_bind("invoices", "orders", "*.paid")
-            for number in range(LETTERS):
+            for number in range(DEAD_LETTERS):
                 channel.basic_publish("", "failed", str(number), pika.BasicProperties(delivery_mode=2))
 
 
 def publish(url, numbers, stop=None):
-    """With `stop` it is a steady publisher, which sends until that is set."""
+    """Publishes jobs. If `stop` is given, publishes at a steady rate until that event is set."""
     with celery.Celery(broker=url, set_as_current=False) as application:
         application.conf.update(task_default_queue="jobs", broker_transport_options={"confirm_publish": True})
         for number in numbers:
@@ -148,39 +148,39 @@ def publish(url, numbers, stop=None):
                 return
 
 
-def move(evening):
-    evening.start_rabbitmq()
-    old_worker = evening.start("old-worker", 'celery -A shop --broker "$OLD" worker --hostname old@%h')
-    publish(evening.old, range(JOBS // 2))
-    rest, stop = iter(range(JOBS // 2, JOBS)), threading.Event()
-    publisher = threading.Thread(target=publish, args=(evening.old, rest, stop), daemon=True)
+def migrate(migration):
+    migration.start_rabbitmq()
+    old_worker = migration.start("old-worker", 'celery -A shop --broker "$OLD" worker --hostname old@%h')
+    publish(migration.old, range(JOBS // 2))
+    remaining, stop = iter(range(JOBS // 2, JOBS)), threading.Event()
+    publisher = threading.Thread(target=publish, args=(migration.old, remaining, stop), daemon=True)
     publisher.start()
-    evening.run(block("survey"))
-    evening.start("martlet", evening.martlet)
-    until(lambda: listens(evening.new_port), "Martlet listens", 60)
-    evening.run(block("copy"))
-    evening.start("new-worker", block("workers"))
-    until(lambda: evening.queues()["jobs"]["consumers"], "the new worker consumes", 120)
-    evening.run(block("consumers"))
+    migration.run(documented_commands("survey"))
+    migration.start("martlet", migration.martlet)
+    until(lambda: is_listening(migration.new_port), "Martlet listens", 60)
+    migration.run(documented_commands("copy"))
+    migration.start("new-worker", documented_commands("workers"))
+    until(lambda: migration.queues()["jobs"]["consumers"], "the new worker consumes", 120)
+    migration.run(documented_commands("consumers"))
     stop.set()
     publisher.join()
-    done_before = len(evening.done())
-    (evening.folder / "moved").touch()
-    publisher = threading.Thread(target=publish, args=(evening.new, rest), daemon=True)
+    done_before = len(migration.done())
+    (migration.folder / "moved").touch()
+    publisher = threading.Thread(target=publish, args=(migration.new, remaining), daemon=True)
     publisher.start()
-    evening.run(block("drain"))
+    migration.run(documented_commands("drain"))
     old_worker.wait(120)
-    evening.run(block("shovel"))
+    migration.run(documented_commands("shovel"))
     publisher.join()
-    until(lambda: (jobs := evening.queues()["jobs"])["ready"] == jobs["unacked"] == 0, "the new queue is empty")
-    evening.run(block("check"))
-    done, queues = evening.done(), evening.queues()
+    until(lambda: (jobs := migration.queues()["jobs"])["ready"] == jobs["unacked"] == 0, "the new queue is empty")
+    migration.run(documented_commands("check"))
+    done, queues = migration.done(), migration.queues()
     lost = set(range(JOBS)) - {int(number) for number, _ in done}
     sides = collections.Counter(side for _, side in done)
     print(f"{JOBS:,} jobs: {sides['old']:,} done at RabbitMQ ({sides['old'] - done_before:,} after the publishers had moved),"
           f" {sides['new']:,} at Martlet, {len(lost)} lost, {len(done) + len(lost) - JOBS} done twice;"
-          f" {queues['failed']['ready']} of {LETTERS} dead letters moved")
-    assert not lost and sides["new"] and queues["failed"]["ready"] == LETTERS
+          f" {queues['failed']['ready']} of {DEAD_LETTERS} dead letters moved")
+    assert not lost and sides["new"] and queues["failed"]["ready"] == DEAD_LETTERS
     assert (queues["invoices"]["type"], queues["events"]["type"]) == ("quorum", "stream")
 
 
@@ -189,7 +189,7 @@ def main():
         sys.exit(__doc__)
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name, contextlib.ExitStack() as stack:
         try:
-            move(Evening(pathlib.Path(name), stack))
+            migrate(Migration(pathlib.Path(name), stack))
         except BaseException:
             for log in pathlib.Path(name).glob("*.log"):
                 print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")

@@ -1,7 +1,7 @@
-"""Replication: three nodes with acks=all beside one broker alone, and a follower that catches up.
+"""Benchmarks replication: three nodes with acks=all compared with a single broker, and follower catch-up.
 
-Three combined nodes on loopback with the default timeouts; the load goes straight to the leader of the one partition, which has
-three replicas and needs two in sync. CPU is that of all three processes.
+Runs three combined broker/controller nodes on loopback with default timeouts. The load goes directly to the leader of one
+partition with three replicas and min.insync.replicas=2. CPU time is the sum of all three processes.
 """
 import json
 import os
@@ -23,32 +23,32 @@ CATCH_UP_BATCHES = int(os.environ.get("CATCH_UP_BATCHES", "12000"))
 RATE = 5000
 
 
-class Member(Node):
-    """A node of the program that is measured."""
+class BenchNode(Node):
+    """A cluster node that runs the binary under test."""
 
     def start(self):
         self.process = subprocess.Popen([self.program, "broker", *self.flags], stderr=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
 
 
-def martlet(*words):
-    done = subprocess.run([str(measuring.BINARY), *words], capture_output=True, text=True)
+def martlet(*args):
+    done = subprocess.run([str(measuring.BINARY), *args], capture_output=True, text=True)
     if done.returncode:
-        sys.exit(f"martlet {' '.join(words)}: {done.stdout}{done.stderr}")
+        sys.exit(f"martlet {' '.join(args)}: {done.stdout}{done.stderr}")
     return done.stdout
 
 
 class Cluster:
-    """Three nodes; a `bench.Server` as far as the load is concerned."""
+    """A three-node cluster that takes the place of `measuring.Server` as the load target."""
 
     def __init__(self, kind, size):
         measuring.settle(size)
-        self.place = tempfile.TemporaryDirectory(prefix="martlet-bench-")
-        folder = pathlib.Path(self.place.name)
+        self.temp_directory = tempfile.TemporaryDirectory(prefix="martlet-bench-")
+        directory = pathlib.Path(self.temp_directory.name)
         cluster = martlet("storage", "random-uuid").strip()
         ports = [(free_port(), free_port()) for _ in range(3)]
         voters = ",".join(f"{number}@127.0.0.1:{port}" for number, (_, port) in enumerate(ports, 1))
         self.nodes = [
-            Member(number, folder, cluster, *pair, controller_quorum_voters=voters) for number, pair in enumerate(ports, 1)]
+            BenchNode(number, directory, cluster, *pair, controller_quorum_voters=voters) for number, pair in enumerate(ports, 1)]
         keep = {"process.roles", "node.id", "cluster.id", "listeners", "controller.listener.names",
                 "listener.security.protocol.map", "log.dirs", "controller.quorum.voters"}
         for node in self.nodes:
@@ -58,13 +58,13 @@ class Cluster:
         self.address = ",".join(node.address for node in self.nodes)
         martlet("cluster", "health", "--wait", "60s", "-b", self.address)
 
-    def make(self, topic, replicas):
+    def create_topic(self, topic, replicas):
         settings = ["-c", "min.insync.replicas=2"] if replicas > 1 else []
         martlet("topic", "create", topic, "--partitions", "1", "--replication-factor", str(replicas), *settings,
                 "-b", self.address)
 
     def replicas(self, topic):
-        """The brokers that have the partition, its leader first."""
+        """Returns the partition's replicas, leader first."""
         partition = json.loads(martlet("topic", "describe", topic, "-o", "json", "-b", self.address))[0]["partitions"][0]
         return [partition["leader"]] + [broker for broker in partition["replicas"] if broker != partition["leader"]]
 
@@ -73,7 +73,7 @@ class Cluster:
 
     @staticmethod
     def disk_bytes():
-        """What the machine has read from its disks and written to them."""
+        """Returns the total bytes that this machine has read from and written to disk."""
         counts = dict(line.split() for line in pathlib.Path("/proc/vmstat").read_text().splitlines())
         return (int(counts["pgpgin"]) + int(counts["pgpgout"])) * 1024
 
@@ -81,7 +81,7 @@ class Cluster:
         before = self.cpu()
         leader = self.nodes[self.replicas(topic)[0] - 1]
         result = measuring.run_load("produce", leader.address.split(":")[1], topic, *arguments)
-        # What the followers have not written yet costs, too.
+        # Wait for the followers to catch up, so that their remaining work is included.
         martlet("cluster", "health", "--wait", "60s", "-b", self.address)
         result["cpu"] = self.cpu() - before
         return result
@@ -89,56 +89,56 @@ class Cluster:
     def end(self):
         for node in self.nodes:
             node.kill()
-        self.place.cleanup()
+        self.temp_directory.cleanup()
 
 
-def alone(kind):
-    """The same load for one broker."""
+def single_broker(kind):
+    """Runs the same load against a single broker."""
     server = Server(kind, RECORDS, BATCHES * RECORDS * 1100)
     server.load("produce", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
-    found = server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0)
+    stats = server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0)
     server.end()
-    return found
+    return stats
 
 
 def replicated(kind):
     cluster = Cluster(kind, 3 * BATCHES * RECORDS * 1100)
-    cluster.make("t", 3)
+    cluster.create_topic("t", 3)
     cluster.load("t", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
-    found = cluster.load("t", 4, 5, RECORDS, 1000, BATCHES, 0)
+    stats = cluster.load("t", 4, 5, RECORDS, 1000, BATCHES, 0)
     cluster.end()
-    return found
+    return stats
 
 
 def cost(kind):
-    """CPU of three brokers per GB that is acknowledged by all in sync, beside that of one alone."""
-    single, found = alone(kind), replicated(kind)
-    one, three = (result["cpu"] / result["bytes"] * 1e9 for result in (single, found))
+    """Compares CPU per GB acknowledged by the full ISR on three brokers with CPU per GB on a single broker."""
+    single, stats = single_broker(kind), replicated(kind)
+    one, three = (result["cpu"] / result["bytes"] * 1e9 for result in (single, stats))
     return {"64 KiB batches, one broker: CPU s/GB": one, "64 KiB batches, three brokers: CPU s/GB of all": three,
-            "three brokers to one": three / one, "64 KiB batches, three brokers: MB/s": found["bytes"] / found["seconds"] / 1e6}
+            "three brokers to one": three / one, "64 KiB batches, three brokers: MB/s": stats["bytes"] / stats["seconds"] / 1e6}
 
 
 def latency(kind):
-    """Single records of 100 bytes at a fixed rate."""
+    """Measures the produce latency of single 100-byte records at a fixed rate."""
     cluster = Cluster(kind, 1 << 28)
-    cluster.make("t", 3)
+    cluster.create_topic("t", 3)
     cluster.load("t", 10, 5, 1, 100, 20000, RATE)
-    found = cluster.load("t", 10, 5, 1, 100, 10 * RATE, RATE)
+    stats = cluster.load("t", 10, 5, 1, 100, 10 * RATE, RATE)
     cluster.end()
-    return {f"single records at {RATE:,}/s, three replicas: {name} ms": found[key] / 1000
+    return {f"single records at {RATE:,}/s, three replicas: {name} ms": stats[key] / 1000
             for key, name in (("p50", "p50"), ("p99", "p99"), ("p999", "p99.9"))}
 
 
 def catch_up(kind):
-    """A broker becomes a replica of a partition that another has alone."""
+    """Measures how fast a new follower of a single-replica partition catches up."""
     cluster = Cluster(kind, 2 * CATCH_UP_BATCHES * RECORDS * 1100)
-    cluster.make("t", 1)
+    cluster.create_topic("t", 1)
     size = cluster.load("t", 4, 5, RECORDS, 1000, CATCH_UP_BATCHES, 0)["bytes"]
     leader = cluster.replicas("t")[0]
     to = f"{leader},{leader % 3 + 1}"
-    before, disk, began = cluster.cpu(), cluster.disk_bytes(), time.monotonic()
+    before, disk, started = cluster.cpu(), cluster.disk_bytes(), time.monotonic()
     martlet("cluster", "reassign", "--assign", f"t:0={to}", "--execute", "-b", cluster.address)
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started
     cost, disk = cluster.cpu() - before, cluster.disk_bytes() - disk
     assert len(cluster.replicas("t")) == 2
     cluster.end()

@@ -1,9 +1,9 @@
-"""A share group of 20 workers on one partition beside an ordinary group of 20 members on 20 partitions.
+"""Compares a share group of 20 members on one partition with a consumer group of 20 members on 20 partitions.
 
-Both read the same number of records of 100 bytes, by the same client: `martlet work` and `martlet consume -g`, which print the
-offsets. A share group acknowledges each record, so at the end its lag must be 0. Broker CPU is what the kernel counts for the
-process. All processes share the cores. With PROFILE=FILE, `perf record` writes a profile of the broker under the first share group
-to that file.
+Both read the same number of 100-byte records with the same client: `martlet work` and `martlet consume -g`, which print the
+offsets. The share group acknowledges every record, so its final lag must be 0. Broker CPU is the process time reported by
+the kernel, and all processes share the cores. With PROFILE=FILE, `perf record` profiles the broker during the first share
+group run.
 """
 import itertools
 import json
@@ -26,17 +26,17 @@ SETTINGS = [
 
 
 class Broker:
-    def __init__(self, folder):
+    def __init__(self, directory):
         self.address = f"127.0.0.1:{free_port()}"
-        words = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={folder}/data"]
+        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={directory}/data"]
         for setting in SETTINGS:
-            words += ["--set", setting]
-        self.process = subprocess.Popen(words, stderr=subprocess.DEVNULL)
+            args += ["--set", setting]
+        self.process = subprocess.Popen(args, stderr=subprocess.DEVNULL)
         while self.command("cluster", "health", check=False).returncode != 0:
             assert self.process.poll() is None, "the broker has ended"
 
-    def command(self, *words, check=True, **options):
-        return subprocess.run([BINARY, *words, "-b", self.address], check=check, capture_output=True, text=True, **options)
+    def command(self, *args, check=True, **options):
+        return subprocess.run([BINARY, *args, "-b", self.address], check=check, capture_output=True, text=True, **options)
 
     def cpu(self):
         return used(self.process.pid)
@@ -45,14 +45,17 @@ class Broker:
 def fill(broker, topic, partitions):
     broker.command("topic", "create", topic, "--partitions", str(partitions))
     source = subprocess.Popen(["seq", "-f", "%0100.0f", str(RECORDS)], stdout=subprocess.PIPE)
-    # Batches of some hundred records, as producers under load send them.
+    # Use batches of a few hundred records, like a busy producer.
     subprocess.run([BINARY, "produce", topic, "-b", broker.address, "-q", "--batch-size", "32768"], stdin=source.stdout, check=True)
     assert source.wait() == 0
 
 
-def measure(broker, words):
-    """Seconds from the first to the last record, and broker CPU seconds, while `WORKERS` processes read all records."""
-    members = [subprocess.Popen([BINARY, *words, "-b", broker.address, "-q", "-f", "%o\\n"], stdout=subprocess.PIPE)
+def measure(broker, args):
+    """Reads all records with WORKERS processes, timing from the first record to the last.
+
+    Returns records per second and broker CPU seconds per million records.
+    """
+    members = [subprocess.Popen([BINARY, *args, "-b", broker.address, "-q", "-f", "%o\\n"], stdout=subprocess.PIPE)
                for _ in range(WORKERS)]
     selector = selectors.DefaultSelector()
     for member in members:
@@ -73,43 +76,43 @@ def measure(broker, words):
     return count / seconds, cpu / count * 1e6
 
 
-def share(broker, number):
-    found = measure(broker, ["work", "shared", "-g", f"workers-{number}", "--from-beginning"])
+def run_share_group(broker, number):
+    results = measure(broker, ["work", "shared", "-g", f"workers-{number}", "--from-beginning"])
     report = json.loads(broker.command("group", "describe", f"workers-{number}", "-o", "json", "--sample", "0").stdout)
     assert report[0]["lag"] == 0, report
-    return found
+    return results
 
 
-def own(broker, number):
+def run_consumer_group(broker, number):
     return measure(broker, ["consume", "owned", "-g", f"readers-{number}", "--from-beginning"])
 
 
-def both():
-    """Each turn has new groups, which read all records again."""
+def compare():
+    """Each round uses new groups, which read all records again."""
     numbers = itertools.count()
-    with tempfile.TemporaryDirectory(prefix="martlet-bench-") as folder:
-        broker = Broker(folder)
+    with tempfile.TemporaryDirectory(prefix="martlet-bench-") as directory:
+        broker = Broker(directory)
 
-        def turn(_):
+        def run_once(_):
             number = next(numbers)
             profiler = PROFILE and number == 0 and subprocess.Popen(
                 ["perf", "record", "-g", "-q", "-o", PROFILE, "-p", str(broker.process.pid)])
-            shared = share(broker, number)
+            shared = run_share_group(broker, number)
             if profiler:
                 profiler.send_signal(signal.SIGINT)
                 profiler.wait()
-            found = {f"share group of {WORKERS}, 1 partition, each record acknowledged": shared,
-                     f"ordinary group of {WORKERS}, {WORKERS} partitions": own(broker, number)}
-            return {f"{name}: {unit}": value for name, pair in found.items()
+            results = {f"share group of {WORKERS}, 1 partition, each record acknowledged": shared,
+                     f"ordinary group of {WORKERS}, {WORKERS} partitions": run_consumer_group(broker, number)}
+            return {f"{name}: {unit}": value for name, pair in results.items()
                     for unit, value in zip(("records/s", "CPU s per million"), pair)}
 
         try:
             fill(broker, "shared", 1)
             fill(broker, "owned", WORKERS)
-            rounds(turn)
+            rounds(run_once)
         finally:
             broker.process.terminate()
             broker.process.wait()
 
 
-PARTS = {"share-group": both}
+PARTS = {"share-group": compare}

@@ -1,6 +1,7 @@
-"""One broker for MINUTES: does it get slower? 50 producers write records with keys to 16 partitions, of which retention keeps
-64 MiB each. In each minute they send at a fixed rate for 45 s, while a reader drains a backlog of 2 GB from the disk, and then a
-fixed number of batches as fast as they can.
+"""Soak test: checks whether one broker slows down over MINUTES minutes.
+
+50 producers write keyed records to 16 partitions that retain 64 MiB each. Every minute, they send at a fixed rate for 45 s
+while a consumer reads a 2 GB backlog from disk, and then send a fixed number of batches at full speed.
 """
 import concurrent.futures
 import os
@@ -17,22 +18,22 @@ BACKLOG = 2_000_000_000
 
 
 def produce(server, count, rate):
-    """Batches of ten records of 100 bytes."""
-    done = run_load("produce", server.port, "live", PRODUCERS, 5, 10, 100, count, rate, PARTITIONS, LOAD_KEYS="1")
-    assert done["refused"] == 0
-    return done
+    """Produces `count` batches of ten 100-byte records."""
+    result = run_load("produce", server.port, "live", PRODUCERS, 5, 10, 100, count, rate, PARTITIONS, LOAD_KEYS="1")
+    assert result["refused"] == 0
+    return result
 
 
-def minute(server):
+def run_minute(server):
     forget(server.folder / "data/bench-0")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         drained = pool.submit(server.load, "fetch", 1 << 20, BACKLOG, BACKLOG / PACED_SECONDS)
         paced = produce(server, RATE * PACED_SECONDS, RATE)
         assert drained.result()["bytes"] >= BACKLOG
     burst = produce(server, BURST, 0)
-    kept = sum(path.stat().st_size for path in list(server.folder.glob("data/live-*/*.log")) if path.exists())
+    retained = sum(path.stat().st_size for path in list(server.folder.glob("data/live-*/*.log")) if path.exists())
     return {f"p99 at {RATE:,} batches/s: us": paced["p99"], "at full speed: batches/s": burst["requests"] / burst["seconds"],
-            "memory without files: MiB": server.memory()[1], "records on the disk: MiB": kept / (1 << 20)}
+            "memory without files: MiB": server.memory()[1], "records on the disk: MiB": retained / (1 << 20)}
 
 
 def soak():
@@ -42,13 +43,13 @@ def soak():
         subprocess.run([BINARY, "topic", "create", "live", "--partitions", str(PARTITIONS), "-b", f"127.0.0.1:{server.port}",
                         *(word for limit in limits for word in ("-c", limit))], check=True, capture_output=True)
         server.load("produce", 4, 5, 65, 1000, BACKLOG // 64_000, 0)
-        # So that retention has work from the first minute on.
+        # Prefill the topic so that retention deletes segments from the first minute.
         produce(server, 5 * BURST, 0)
-        minutes, began = [], time.monotonic()
+        minutes, started = [], time.monotonic()
         for number in range(1, MINUTES + 1):
-            minutes.append(minute(server))
+            minutes.append(run_minute(server))
             print(f"minute {number}:", *(round(value) for value in minutes[-1].values()), file=sys.stderr, flush=True)
-            time.sleep(max(0, began + 60 * number - time.monotonic()))
+            time.sleep(max(0, started + 60 * number - time.monotonic()))
     finally:
         server.end()
     for name in minutes[0]:

@@ -1,4 +1,4 @@
-"""What TLS costs the broker, beside the floor program with the same OpenSSL: MEGABYTES are written and read."""
+"""Compares the broker's TLS cost with the C baseline on the same OpenSSL, by producing and fetching MEGABYTES."""
 import os
 import pathlib
 import subprocess
@@ -10,7 +10,7 @@ MEGABYTES = int(os.environ.get("MEGABYTES", "400"))
 RECORDS = 65
 
 
-def turn(kind, key):
+def run_once(kind, key):
     server = Server(kind, RECORDS, MEGABYTES * 2_200_000, key=key)
     count = MEGABYTES * 1000 // RECORDS
     server.load("produce", 1, 1, RECORDS, 1000, count // 20, 0, LOAD_TLS="whole")
@@ -19,17 +19,17 @@ def turn(kind, key):
     os.sync()
     loads["consume with TLS"] = server.load("fetch", 1 << 20, MEGABYTES * 2_000_000, 0, LOAD_TLS="whole")
     server.end()
-    return {f"{name}: CPU s/GB": done["cpu"] / done["bytes"] * 1e9 for name, done in loads.items()}
+    return {f"{name}: CPU s/GB": result["cpu"] / result["bytes"] * 1e9 for name, result in loads.items()}
 
 
-def beside_floor():
+def compare_with_baseline():
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30", "-subj", "/CN=bench", "-addext",
              "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "certificate"], cwd=folder, check=True, capture_output=True)
         (folder / "own.pem").write_text("".join((folder / part).read_text() for part in ("certificate", "key")))
-        rounds(lambda kind: turn(kind, folder / "own.pem"), sides())
+        rounds(lambda kind: run_once(kind, folder / "own.pem"), sides())
 
 
-PARTS = {"tls": beside_floor}
+PARTS = {"tls": compare_with_baseline}

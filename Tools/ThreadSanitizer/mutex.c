@@ -1,12 +1,12 @@
-// Tells ThreadSanitizer of the slow paths of Swift's Synchronization.Mutex.
+// ThreadSanitizer annotations for the slow paths of Swift's Synchronization.Mutex.
 //
-// The fast paths are compiled into their callers, where ThreadSanitizer sees their atomics. A thread that has to wait, or
-// has to wake another, goes through the library, which is not instrumented: what the former holder wrote then looks
-// unordered with what the next one reads. Here the three slow paths are defined anew, in front of those of the library:
-// each calls the library's, and says that the mutex was released before and acquired after. Nothing else is kept from
-// ThreadSanitizer, so that access without the lock, or under another one, is reported as before.
+// The fast paths are inlined, so ThreadSanitizer sees their atomics. A thread that must wait or wake another thread
+// calls into the uninstrumented library, so the previous owner's writes appear to race with the next owner's reads.
+// This file interposes the three slow paths. Each wrapper calls the library function and reports a release before
+// unlocking or an acquire after locking. Nothing is suppressed: access without the lock, or under a different lock, is
+// still reported.
 //
-// Linked only into the program that Tools/scripts/thread-sanitizer builds.
+// Linked only into the binary that Tools/scripts/thread-sanitizer builds.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdbool.h>
@@ -28,7 +28,7 @@ static SWIFT void (*library_lock)(uint32_t thread, SELF);
 static SWIFT bool (*library_try_lock)(SELF);
 static SWIFT void (*library_unlock)(SELF);
 
-__attribute__((constructor(101))) static void find(void)
+__attribute__((constructor(101))) static void resolve_symbols(void)
 {
     library_lock = dlsym(RTLD_NEXT, LOCK);
     library_try_lock = dlsym(RTLD_NEXT, TRY_LOCK);
